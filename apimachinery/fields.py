@@ -150,6 +150,8 @@ class FieldError:
     path: str
     value: Any = OMITTED
     detail: str = ""
+    #: The value was stored before its rule came: the write goes on, and its author gets the text as a warning.
+    tolerated: bool = False
 
     def body(self) -> str:
         """The text without the field's name, as in `Status.details.causes[].message`."""

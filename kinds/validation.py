@@ -2,7 +2,7 @@
 
 Objects are validated after defaults, admission and `writing.py`. First come the rules of `parts/field_rules.py`, which
 are data, then the kind's functions. Errors have upstream's reasons, paths and words, since clients show and match them;
-an empty list means that the object may be stored.
+the object may be stored if there are none but `tolerated` ones.
 """
 
 from __future__ import annotations

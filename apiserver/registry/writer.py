@@ -456,8 +456,10 @@ async def _judge(
     """Raises StatusError 422."""
     await write.turn
     if found := await aside(validate, size, _SELECTORS_ASIDE_BYTES if info.strategy.is_slow_to_judge else ASIDE_BYTES):
-        group = info.strategy.group_in_errors
-        raise errors.invalid(info.group if group is None else group, info.kind, name, found)
+        write.warnings += [str(one) for one in found if one.tolerated]
+        if found := [one for one in found if not one.tolerated]:
+            group = info.strategy.group_in_errors
+            raise errors.invalid(info.group if group is None else group, info.kind, name, found)
 
 
 def _keep_identity(info: ResourceInfo, new: Obj, old: Obj, write: Write) -> None:

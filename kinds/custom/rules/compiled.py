@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Any
 
 from apimachinery import Obj
@@ -123,8 +124,8 @@ class RuleNode:
     def run(self, value: Any, old: Any, path: Path, budget: Budget, *, unchanged: bool) -> Iterator[FieldError]:
         """The errors for one value; `old` is None if there is no old value.
 
-        For an unchanged value, only transition rules are evaluated. Raises Stop after the last error if no further rule
-        must run.
+        An unchanged value may break all but transition rules: these errors are `tolerated`. Raises Stop after the last
+        error if no further rule must run.
         """
         kind = self.schema.types[0] if self.schema.types else ""
         if budget.remaining <= 0:
@@ -148,10 +149,15 @@ class RuleNode:
                 if isinstance(error, CostExceeded | OutOfBudget):
                     raise Stop from None
                 continue
-            if fits is True or (unchanged and not rule.uses_old):
+            if fits is True:
                 continue
             place = path.child(rule.field) if rule.field else path
-            yield from self._complaint(rule, bindings, budget, place, shown)
+            complaint = self._complaint(rule, bindings, budget, place, shown)
+            if unchanged and not rule.uses_old:
+                # Without its Stop: a message that costs too much must not let changed values pass unchecked.
+                yield replace(next(complaint), tolerated=True)
+            else:
+                yield from complaint
 
     def _complaint(
         self, rule: CompiledRule, bindings: dict[str, Any], budget: Budget, path: Path, value: Any

@@ -16,8 +16,8 @@ def walk(schema: Schema, value: Any, old: Any, path: Path) -> Iterator[FieldErro
     """The errors from all rules for an object, outer nodes before inner ones; nulls are skipped.
 
     `old` is `ABSENT` on creation, and for values whose old state cannot be found (items of atomic lists, new fields).
-    Rules that use `oldSelf` are then skipped, unless they declare it as optional. For unchanged values only such rules
-    are evaluated. All rules of an object share one budget.
+    Rules that use `oldSelf` are then skipped, unless they declare it as optional. Unchanged values may break the other
+    rules: these errors are `tolerated`. All rules of an object share one budget.
     """
     return _run(schema, value, old, path, root=True, ratchets=True)
 
@@ -26,7 +26,7 @@ def walk_default(schema: Schema, path: Path) -> list[FieldError]:
     """The errors from all rules for a schema's default value.
 
     An object can get the default on creation and keep it on updates, so the rules are evaluated for it first as an
-    unchanged value and then as a new one. No rule is skipped because the value is unchanged.
+    unchanged value and then as a new one. No error is tolerated because the value is unchanged.
     """
     value, root = schema.default, schema.embedded
     return list(_run(schema, value, value, path, root=root, ratchets=False)) or list(

@@ -261,6 +261,30 @@ def test_unchanged_parts_need_not_satisfy_stricter_rules(api: httpx.Client, name
     assert api.post(path, json=crontab(group, "b", image="x")).status_code == 422
 
 
+def test_an_unchanged_value_that_breaks_a_later_rule_is_warned_of(api: httpx.Client, namespace: str) -> None:
+    made = definition()
+    group = establish(api, made)
+    path = collection(group, namespace)
+    api.post(path, json=crontab(group, "a", image="x"))
+    rule = {"rule": "size(self) > 2", "messageExpression": "self + ' is short'"}
+    fields = {**SPEC["properties"], "image": {"type": "string", "maxLength": 9, "x-kubernetes-validations": [rule]}}
+    changed = {"spec": {"versions": [version(spec={**SPEC, "properties": fields})]}}
+    api.patch(f"{DEFINITIONS}/{made['metadata']['name']}", json=changed, headers=MERGE).raise_for_status()
+    caught_up(api)
+    warned = [r'299 - "spec.image: Invalid value: \"x\": x is short"']
+    for place, change, code, warnings in (
+        ("a", {"spec": {"replicas": 2}}, 200, warned),
+        ("a/status", {"status": {"replicas": 2}}, 200, warned),
+        ("a/scale", {"spec": {"replicas": 3}}, 200, warned),
+        ("a", {"spec": {"replicas": 11}}, 422, warned),
+        ("a", {"spec": {"image": "y"}}, 422, []),
+        ("a", {"spec": {"image": "long"}}, 200, []),
+    ):
+        answer = api.patch(f"{path}/{place}", json=change, headers=MERGE)
+        assert (answer.status_code, answer.headers.get_list("warning")) == (code, warnings), change
+        assert "x is short" not in answer.text
+
+
 def test_the_server_owns_what_it_says_of_a_definition(api: httpx.Client) -> None:
     made = definition()
     establish(api, made)

@@ -36,7 +36,7 @@ def refusals(schema: Obj) -> list[str]:
 
 
 def complaints(schema: Obj, value: Obj, old: Any = ABSENT) -> list[str]:
-    return [str(one) for one in walk(Schema(schema), value, old, Path())]
+    return [str(one) for one in walk(Schema(schema), value, old, Path()) if not one.tolerated]
 
 
 def costs(schema: Obj) -> list[int]:
@@ -175,6 +175,15 @@ def test_what_was_wrong_before_may_stay() -> None:
     schema = field("num", node("integer", "self > 5"))
     assert complaints(schema, {"num": 1}, {"num": 1}) == []
     assert complaints(schema, {"num": 2}, {"num": 1})
+
+
+def test_a_costly_warning_does_not_end_the_check_of_changed_values() -> None:
+    costly = {"rule": "size(self) < 2", "messageExpression": "self.all(a, self.all(b, a == b)) ? 'x' : 'y'"}
+    properties = {"old": node("array", costly, items=INTEGER), "new": node("integer", "self > 5")}
+    old = {"old": [1] * 1000, "new": 6}
+    found = list(walk(Schema({"type": "object", "properties": properties}), {**old, "new": 1}, old, Path()))
+    assert [(one.path, one.tolerated) for one in found] == [("old", True), ("new", False)]
+    assert "cost exceeds limit" in found[0].detail
 
 
 def test_values_are_of_their_declared_types() -> None:

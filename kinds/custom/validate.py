@@ -72,7 +72,7 @@ class Validator:
             self._by_type(value, schema, path, before, found)
             if schema.enum and not any(same(value, one) for one in schema.enum):
                 found.append(self._enum_error(path, value, schema.enum))
-        if found and before is not ABSENT and same(before, value):
+        if found and is_unchanged(value, before, schema):
             return []
         return found
 
@@ -214,6 +214,20 @@ class Validator:
         if not good:
             fewest = min(verdicts, key=len)
             found += fewest
+
+
+def is_unchanged(new: Any, old: Any, schema: Schema | None) -> bool:
+    """The order of a keyed list's items does not count."""
+    if same(new, old):
+        return True
+    if schema is None or not schema.has_lists or type(new) is not type(old):
+        return False
+    if type(new) is dict:
+        return new.keys() == old.keys() and all(is_unchanged(new[key], old[key], schema.child(key)) for key in new)
+    if type(new) is not list or len(new) != len(old):
+        return False
+    pairs = zip(new, correlated(new, old, schema), strict=True)
+    return all(is_unchanged(item, former, schema.items) for item, former in pairs)
 
 
 def correlated(new: list[Any], old: list[Any], schema: Schema) -> list[Any]:

@@ -3,10 +3,9 @@
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any
 
-from apimachinery.alike import same
 from apimachinery.fields import FieldError, Path
 from kinds.custom.schema import Schema
-from kinds.custom.validate import ABSENT, correlated
+from kinds.custom.validate import ABSENT, correlated, is_unchanged
 
 if TYPE_CHECKING:
     from apimachinery.cel.environment import Budget
@@ -62,7 +61,7 @@ class _Walk:
         if not schema.has_rules or value is None:
             return
         if schema.rules:
-            unchanged = unchanged or self._unchanged(value, old)
+            unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
             former = None if old is ABSENT else old
             # Compiled when first needed, and kept as long as the schema.
             if schema.compiled is None:
@@ -80,12 +79,9 @@ class _Walk:
                     yield from self.node(known, item, before.get(name, ABSENT), place, unchanged=unchanged)
         elif isinstance(value, list) and schema.items is not None:
             if isinstance(old, list):
-                unchanged = unchanged or self._unchanged(value, old)
+                unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
                 items = correlated(value, old, schema)
             else:
                 items = [ABSENT] * len(value)
             for index, item in enumerate(value):
                 yield from self.node(schema.items, item, items[index], path.index(index), unchanged=unchanged)
-
-    def _unchanged(self, value: Any, old: Any) -> bool:
-        return self._ratchets and old is not ABSENT and same(value, old)

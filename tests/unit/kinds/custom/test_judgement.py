@@ -161,6 +161,17 @@ def test_items_of_keyed_lists_are_recognised() -> None:
     assert len(complaints({"type": "array", "items": item}, moved, old)) == 2
 
 
+def test_a_keyed_list_in_another_order_is_unchanged() -> None:
+    item = {"type": "object", "properties": {"k": {"type": "string"}}}
+    keyed = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"], "items": item}
+    rules = {"x-kubernetes-validations": [{"rule": "size(self.all) < 2"}]}
+    kind = version({"f": {"type": "object", "properties": {"all": {**keyed, "maxItems": 1}}, **rules}})
+    old, moved, other = ({"f": {"all": [{"k": key} for key in keys]}} for keys in ("ab", "ba", "ac"))
+    assert [one.tolerated for one in kind.judge(moved, old)] == [True]
+    assert not any(one.tolerated for one in kind.judge(other, old))
+    assert complaints({"type": "array", "maxItems": 1, "items": item}, moved["f"]["all"], old["f"]["all"])
+
+
 def version(schema: Obj, **more: Any) -> CustomVersion:
     root = {"type": "object", "properties": schema}
     return CustomVersion("example.com", "Thing", {"name": "v1", **more}, lambda: root, "1")

@@ -549,14 +549,6 @@
     upstream: '500 The order in patch list:'
   - fields: [status]
     upstream: 500 merging lists cannot yet be specified in the patch
-- reason: the field works here as it does in 1.35 and 1.37; 1.36 drops it, because its controller had a fault
-  where:
-  - fields: [status]
-    upstream: '20'
-    ours: spec.updateStrategy.rollingUpdate.maxUnav
-  - fields: [object.spec.updateStrategy.rollingUpdate.maxUnavailable]
-    upstream: <absent>
-    kind: StatefulSet
 - reason: 'what was sent empty is told as it is stored: absent'
   where:
   - fields: ['body.details.causes[].message']
@@ -582,10 +574,6 @@
     kind: ValidatingWebhookConfiguration
   - fields: [object.metadata.generation]
     kind: MutatingWebhookConfiguration
-- reason: the field works here as it does in 1.35 and 1.37; 1.36 drops it, because its controller had a fault
-  where:
-  - fields: [object.metadata.generation]
-    kind: StatefulSet
 - reason: a dry run is refused where the same request in earnest is
   where:
   - fields: [status]

@@ -12,6 +12,8 @@ from component_base.processes import children
 from tests.integration.cluster_parts import MASTERS, Certificates
 
 NAMESPACE = "compare"
+#: On in 1.37 and here, but not by default in 1.36.
+GATES = "--feature-gates=MaxUnavailableStatefulSet=true"
 PROGRAMS = ("kube-apiserver", "kube-controller-manager", "etcd")
 
 
@@ -22,7 +24,7 @@ def pair(folder: Path, upstream: Path | None) -> Iterator[tuple[Peer, Peer]]:
     with ExitStack() as stack:
         peers = []
         for name, programs in (("ours", None), ("upstream", upstream)):
-            plane = Plane(folder / name, programs, "--allow-privileged=true", certificates=certificates)
+            plane = Plane(folder / name, programs, "--allow-privileged=true", GATES, certificates=certificates)
             stack.enter_context(plane).make_namespace(NAMESPACE)
             peers.append(Peer(name, int(plane.server.url.rpartition(":")[2]), plane.server.tls()))
         yield peers[0], peers[1]

@@ -19,6 +19,7 @@ from apimachinery.resources import ResourceInfo
 from bench.plane import Plane
 from bench.played import now
 from compare.bodies import SERVED
+from compare.servers import GATES
 from compare.stories import scheduler
 from component_base.tasks import spawn
 from kubeclient.connections import Reply
@@ -142,7 +143,7 @@ class Played(Stage):
 @asynccontextmanager
 async def opened(folder: Path, upstream: Path | None) -> AsyncIterator[Stage]:
     """`upstream` is the folder of upstream's programs; None: ours."""
-    with Plane(folder, upstream, *SERVER_FLAGS) as plane:
+    with Plane(folder, upstream, GATES, *SERVER_FLAGS) as plane:
         plane.start_controllers(*CONTROLLER_FLAGS, *(() if upstream else OWN_FLAGS))
         plane.start_scheduler(scheduler.__file__)
         stage = Played(PatientClient(plane.config))

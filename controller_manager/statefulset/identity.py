@@ -14,7 +14,7 @@ from kubeclient.views import LabelSelector, Meta, OwnerReference
 
 class RollingUpdateStatefulSet(Struct, frozen=True):
     partition: int = 0
-    maxUnavailable: int | str | None = None
+    maxUnavailable: int | str = 1
 
 
 class RetentionPolicy(Struct, frozen=True):

@@ -127,19 +127,9 @@ def _condemned(view: StatefulRollout, replicas: Sequence[Pod | None], condemned:
 def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves) -> None:
     found = view.found
     strategy = found.spec.updateStrategy.rollingUpdate
-    old = list(reversed(replicas[found.partition :]))
-    if strategy is None or strategy.maxUnavailable is None:
-        for pod in old:
-            # An outdated pod that is not available is replaced as well; for one that was replaced, wait.
-            if pod is not None and _is_outdated(view, pod):
-                result.delete.append(pod)
-                return
-            if not view.available(pod):
-                return
-        return
-    limit = max(scaled(strategy.maxUnavailable, found.spec.replicas, round_up=True), 1)
+    limit = max(scaled(strategy.maxUnavailable if strategy else 1, found.spec.replicas, round_up=True), 1)
     room = max(limit - sum(not view.available(pod) for pod in replicas), 0)
-    outdated = [pod for pod in old if pod is not None and _is_outdated(view, pod)]
+    outdated = [pod for pod in reversed(replicas[found.partition :]) if pod is not None and _is_outdated(view, pod)]
     if not view.in_order:  # those that are down anyway cost nothing
         result.delete += [pod for pod in outdated if not view.available(pod)]
         outdated = [pod for pod in outdated if view.available(pod)]

@@ -219,6 +219,15 @@ def test_pods_that_are_down_anyway_are_updated_besides_those_that_may_be_down() 
     assert deletes(world.step(KEY)) == ["db-1", "db-0"]
 
 
+def test_a_set_that_names_no_limit_takes_no_pod_down_while_another_is() -> None:
+    """As one that an earlier version has stored."""
+    world = Stateful(podManagementPolicy="Parallel")
+    world.settle(KEY)
+    world.finish("db-0", "Running", ready=False)
+    world.image("v2")
+    assert deletes(world.step(KEY)) == ["db-0"]
+
+
 def test_each_pod_gets_its_claims_before_it_is_made_and_keeps_them() -> None:
     world = Stateful(volumeClaimTemplates=[DISK], replicas=2)
     world.settle(KEY)

@@ -212,7 +212,7 @@ def test_a_stateful_set() -> None:
     spec = completed("apps/v1", "statefulsets", {"spec": {"template": TEMPLATE, "volumeClaimTemplates": claims}})[
         "spec"
     ]
-    assert spec["updateStrategy"] == {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}}
+    assert spec["updateStrategy"] == {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 1}}
     assert spec["podManagementPolicy"] == "OrderedReady"
     assert spec["persistentVolumeClaimRetentionPolicy"] == {"whenDeleted": "Retain", "whenScaled": "Retain"}
     assert spec["volumeClaimTemplates"][0]["spec"] == {"volumeMode": "Filesystem", "resources": {}}

@@ -127,7 +127,8 @@ def _condemned(view: StatefulRollout, replicas: Sequence[Pod | None], condemned:
 def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves) -> None:
     found = view.found
     strategy = found.spec.updateStrategy.rollingUpdate
-    limit = max(scaled(strategy.maxUnavailable if strategy else 1, found.spec.replicas, round_up=True), 1)
+    # Upstream's controller rounds down, although the field's description says up.
+    limit = max(scaled(strategy.maxUnavailable if strategy else 1, found.spec.replicas, round_up=False), 1)
     room = max(limit - sum(not view.available(pod) for pod in replicas), 0)
     outdated = [pod for pod in reversed(replicas[found.partition :]) if pod is not None and _is_outdated(view, pod)]
     if not view.in_order:  # those that are down anyway cost nothing

@@ -194,6 +194,14 @@ def test_more_than_one_may_be_down_for_an_update() -> None:
     assert deletes(world.step(KEY)) == ["db-2", "db-1"]
 
 
+@pytest.mark.parametrize("share", ["10%", "50%"])
+def test_a_share_of_the_pods_is_rounded_down_but_not_to_none(share: str) -> None:
+    world = Stateful(updateStrategy={"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": share}})
+    world.settle(KEY)
+    world.image("v2")
+    assert deletes(world.step(KEY)) == ["db-2"]
+
+
 def test_on_delete_waits_for_somebody_to_delete() -> None:
     world = Stateful(updateStrategy={"type": "OnDelete"})
     world.settle(KEY)

@@ -1,8 +1,7 @@
 """Forwards all other queries unchanged to the host's resolvers.
 
 The resolver that answered last is tried first. One that does not even name the root's servers is skipped for a few
-seconds, so that without an internet connection clients get SERVFAIL at once instead of a time-out. With more than
-`LIMIT` queries in progress, new ones get SERVFAIL at once, so that a dead connection cannot use up the memory.
+seconds, so that without an internet connection clients get SERVFAIL at once instead of a time-out.
 """
 
 import asyncio
@@ -17,7 +16,6 @@ from component_base.clock import Clock
 from component_base.rng import Rng
 from component_base.tasks import spawn
 
-LIMIT = 1000
 #: Three time-outs take less than the five seconds after which most clients give up.
 TIMEOUT_SECONDS = 1.5
 REST_SECONDS = 5.0
@@ -74,28 +72,24 @@ class Forwarder:
         self._timeout = timeout
         #: Resolvers that have let a question time out, until `_check` ends -> whether they are skipped.
         self._silent: dict[str, bool] = {}
-        self._places = asyncio.Semaphore(LIMIT)
 
     async def ask(self, query: bytes, over_tcp: bool) -> bytes:
         """The answer, with the query's own id. Raises NoAnswer."""
-        if self._places.locked():
-            raise NoAnswer("too many questions in flight")
-        async with self._places:
-            for resolver in sorted(self._resolvers(), key=lambda one: one != self._best):  # keeps the others' order
-                if self._silent.get(resolver):
-                    continue
-                try:
-                    async with asyncio.timeout(self._timeout):
-                        answer = await (self._tcp if over_tcp else self._udp)(resolver, query)
-                except TimeoutError:
-                    if resolver not in self._silent:
-                        self._silent[resolver] = False
-                        spawn(self._check(resolver), f"resolver {resolver}")
-                    continue
-                except (OSError, asyncio.IncompleteReadError):
-                    continue
-                self._best = resolver
-                return answer
+        for resolver in sorted(self._resolvers(), key=lambda one: one != self._best):  # keeps the others' order
+            if self._silent.get(resolver):
+                continue
+            try:
+                async with asyncio.timeout(self._timeout):
+                    answer = await (self._tcp if over_tcp else self._udp)(resolver, query)
+            except TimeoutError:
+                if resolver not in self._silent:
+                    self._silent[resolver] = False
+                    spawn(self._check(resolver), f"resolver {resolver}")
+                continue
+            except (OSError, asyncio.IncompleteReadError):
+                continue
+            self._best = resolver
+            return answer
         raise NoAnswer("no resolver answered" if self._resolvers() else "the host has no resolver")
 
     async def _check(self, resolver: str) -> None:

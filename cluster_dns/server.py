@@ -1,7 +1,7 @@
 """UDP and TCP listeners: answer queries from the zone, and forward all others.
 
-Cluster names are answered within the datagram callback; only forwarded questions cost a task. The number of TCP
-connections, their idle time and their concurrent queries are limited.
+Cluster names are answered within the datagram callback; only forwarded questions cost a task. Forwarded questions and
+TCP connections are limited, and each client gets only a share of them.
 """
 
 import asyncio
@@ -18,6 +18,7 @@ from dns.name import Name
 from cluster_dns import wire
 from cluster_dns.audience import Audience
 from cluster_dns.forward import Forwarder, NoAnswer
+from cluster_dns.shares import NoShare, Shares
 from cluster_dns.zone import Zone
 from component_base import metrics
 from component_base.tallies import Gauge
@@ -26,7 +27,9 @@ from serving.host import App, small_app
 #: Some 5,000 queries can wait for their turn, or fewer if net.core.rmem_max says so. The kernel drops others,
 #: and their clients ask again after seconds.
 WAITING_BYTES = 1 << 22
-TCP_CONNECTIONS = 500
+#: Questions that wait for a resolver, each with a socket. Those beyond a client's share get SERVFAIL at once.
+FORWARDED = 2000
+TCP_CONNECTIONS = 1000
 TCP_IDLE_SECONDS = 10.0
 #: An ExternalName can lead to another one, and back.
 MAX_ALIASES = 8
@@ -46,7 +49,8 @@ class DnsServer(asyncio.DatagramProtocol):
         self._forwarder = forwarder
         self._tasks = tasks
         self._rotation = 0
-        self._tcp_open = 0
+        self._forwarded = Shares(FORWARDED)
+        self._connections = Shares(TCP_CONNECTIONS)
 
     async def start(self, address: str, port: int) -> tuple[asyncio.BaseTransport, asyncio.Server]:
         """Opens both sockets. Raises OSError that names the reason."""
@@ -91,53 +95,52 @@ class DnsServer(asyncio.DatagramProtocol):
             return
 
         async def ask_outside() -> None:
-            answer = await self._outside(query, data, response, target, over_tcp=False)
+            answer = await self._outside(addr[0], query, data, response, target, over_tcp=False)
             if not self._datagrams.is_closing():
                 self._datagrams.sendto(answer if isinstance(answer, bytes) else wire.to_datagram(answer, query), addr)
 
         self._tasks.create_task(ask_outside())
 
     async def _outside(
-        self, query: Message, data: bytes, ours: Message | None, target: Name | None, over_tcp: bool
+        self, client: str, query: Message, data: bytes, ours: Message | None, target: Name | None, over_tcp: bool
     ) -> bytes | Message:
         """The resolver's unchanged answer, or ours, with what an ExternalName leads to outside of the cluster."""
         try:
             if ours is None:
                 ANSWERS.add("FORWARDED")
-                return await self._forwarder.ask(data, over_tcp)
+                with self._forwarded.place(client):
+                    return await self._forwarder.ask(data, over_tcp)
             if target is not None:
-                answer = await self._forwarder.ask(wire.follow(query, target).to_wire(), over_tcp)
+                with self._forwarded.place(client):
+                    answer = await self._forwarder.ask(wire.follow(query, target).to_wire(), over_tcp)
                 outside = from_wire(answer, ignore_trailing=True, one_rr_per_rrset=True)  # as in `wire.add`
                 ours.answer += outside.answer
                 ours.flags |= outside.flags & dns.flags.TC
-        except NoAnswer as error:
+        except (NoAnswer, NoShare) as error:
             log.debug("forwarding failed: %s", error)
         except Exception:  # whatever other servers say, this one goes on
             log.debug("the answer for %s has no known form", target, exc_info=True)
         return _counted(ours if ours is not None else wire.failure(query, dns.rcode.SERVFAIL))
 
     async def _serve_tcp(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        if self._tcp_open >= TCP_CONNECTIONS or not self._audience.admits(writer.get_extra_info("peername")[0]):
-            writer.close()
-            return
-        self._tcp_open += 1
+        client = writer.get_extra_info("peername")[0]
         try:
-            while True:
-                async with asyncio.timeout(TCP_IDLE_SECONDS):
-                    await writer.drain()
-                    size = int.from_bytes(await reader.readexactly(2), "big")
-                    data = await reader.readexactly(size)
-                query = wire.parse(data)
-                answer = await self._outside(query, data, *self._answer(query), over_tcp=True)
-                if not isinstance(answer, bytes):
-                    answer = answer.to_wire(max_size=wire.MAX_SIZE, prefer_truncation=True)
-                writer.write(len(answer).to_bytes(2, "big") + answer)
+            with self._connections.place(client):
+                while self._audience.admits(client):
+                    async with asyncio.timeout(TCP_IDLE_SECONDS):
+                        await writer.drain()
+                        size = int.from_bytes(await reader.readexactly(2), "big")
+                        data = await reader.readexactly(size)
+                    query = wire.parse(data)
+                    answer = await self._outside(client, query, data, *self._answer(query), over_tcp=True)
+                    if not isinstance(answer, bytes):
+                        answer = answer.to_wire(max_size=wire.MAX_SIZE, prefer_truncation=True)
+                    writer.write(len(answer).to_bytes(2, "big") + answer)
         except TimeoutError:
             writer.transport.abort()  # it may still have answers that nobody reads
-        except (OSError, asyncio.IncompleteReadError, wire.Malformed):
+        except (NoShare, OSError, asyncio.IncompleteReadError, wire.Malformed):
             pass
         finally:
-            self._tcp_open -= 1
             writer.close()
 
 

@@ -138,6 +138,53 @@ async def test_a_client_that_reads_no_answers_is_let_go(monkeypatch: pytest.Monk
         datagrams.close()
 
 
+@pytest.mark.parametrize("greedy", [1, 5])
+async def test_pods_whose_questions_hang_leave_room_for_another(greedy: int) -> None:
+    transport, end = Transport(), asyncio.Event()
+
+    class Resolver(Forwarder):
+        async def _udp(self, resolver: str, query: bytes) -> bytes:
+            if b"dead" in query:
+                await end.wait()
+            return b"answer"
+
+    dead, alive = (dns.message.make_query(f"{name}.example", "A").to_wire() for name in ("dead", "alive"))
+    async with asyncio.TaskGroup() as tasks:
+        forwarder = Resolver(lambda: ["192.0.2.1"], system_rng(), ManualClock(), timeout=SECONDS)
+        server = DnsServer(Zone("cluster.local"), AUDIENCE, forwarder, tasks)
+        server.connection_made(transport)
+        for number in range(2500):
+            server.datagram_received(dead, (f"10.244.1.{number % greedy}", number))
+        server.datagram_received(alive, (POD, 5353))
+        await asyncio.sleep(0)
+        *refused, last = transport.sent
+        end.set()
+        await asyncio.sleep(0)
+        server.datagram_received(alive, ("10.244.1.0", 5353))
+    assert last == (b"answer", (POD, 5353))
+    assert {dns.message.from_wire(data).rcode() for data, _ in refused} == {dns.rcode.SERVFAIL}
+    assert transport.sent[-1] == (b"answer", ("10.244.1.0", 5353)), "places come back"
+
+
+async def test_a_pod_with_many_connections_leaves_room_for_another(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster_dns.server.TCP_CONNECTIONS", 4)
+    query = dns.message.make_query("cluster.local", "SOA").to_wire()
+    answered, writers = [], []
+    async with asyncio.TaskGroup() as tasks, asyncio.timeout(SECONDS):
+        datagrams, listener = await server_for(AUDIENCE, tasks).start("127.0.0.1", 0)
+        for source in 4 * ["127.0.0.2"] + ["127.0.0.3"]:
+            reader, writer = await asyncio.open_connection(*listener.sockets[0].getsockname(), local_addr=(source, 0))
+            writers.append(writer)
+            writer.write(len(query).to_bytes(2, "big") + query)
+            with contextlib.suppress(ConnectionResetError):
+                answered += [source] if await reader.read(512) else []
+        for writer in writers:
+            writer.close()
+        listener.close()
+        datagrams.close()
+    assert answered == ["127.0.0.2", "127.0.0.2", "127.0.0.3"]
+
+
 async def test_queries_that_come_at_once_wait_for_their_turn(port: int) -> None:
     """Clients ask again after seconds if one is lost."""
     query, loop = dns.message.make_query("cluster.local", "SOA").to_wire(), asyncio.get_running_loop()

@@ -106,14 +106,28 @@ class Stage:
         while True:
             with suppress(httpx.TransportError):  # a busy server may not take a connection in time, or break one
                 async for event in self.client.watch(info.path(), {"resourceVersion": since}):
-                    obj = msgspec.json.decode(event.object)
-                    if event.type == "ERROR":  # a busy server has forgotten what came next
-                        since = await now(self.client, info.path())
+                    if event.type == "ERROR":  # its object is a Status: a busy server has forgotten what came next
+                        since = await self._catch_up(info)
                         break
+                    obj = msgspec.json.decode(event.object)
                     since = obj["metadata"]["resourceVersion"]
                     if found := PLACE.search(event.object):
                         self.scenes[found[0].decode()].hear(info.kind, event.type, obj)
             await asyncio.sleep(0.1)
+
+    async def _catch_up(self, info: ResourceInfo) -> str:
+        """Tells the scenes what they have missed, which would look like a difference. Returns the revision."""
+        listing = await self.client.get(info.path())
+        listed = {obj["metadata"]["uid"]: obj for obj in listing["items"]}
+        for scene in self.scenes.values():
+            for obj in scene.of_kind(info.kind):
+                if obj["metadata"]["uid"] not in listed:
+                    scene.hear(info.kind, "DELETED", obj)
+        for obj in listed.values():
+            if found := PLACE.search(msgspec.json.encode(obj)):
+                head = {"kind": info.kind, "apiVersion": info.api_version}  # items of lists have none
+                self.scenes[found[0].decode()].hear(info.kind, "MODIFIED", head | obj)
+        return str(listing["metadata"]["resourceVersion"])
 
     async def wait(self, seconds: float) -> None:
         await asyncio.sleep(seconds)

@@ -2,17 +2,22 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
+from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import pytest
 
 from compare.stories import drawn, run
 from compare.stories.run import End, Story, without
-from compare.stories.stage import Scene
+from compare.stories.stage import WATCHED, Scene, Stage
 from compare.stories.state import Parted, StoryNames, differences
 from kinds.resources import find_kind
+from kubeclient.rest import WatchEvent
+from tests.waiting import SECONDS
 
 
 def scene(template: str, *pods: tuple[str, str], **status: Any) -> Scene:
@@ -77,3 +82,28 @@ async def test_what_differs_once_is_played_again_to_its_end(monkeypatch: pytest.
     told: list[dict[str, Any]] = []
     await run.told(Path(), None, {"s": [{"wait": 1}, {"wait": 2}, {"wait": 3}]}, told.append)
     assert (plays, told) == ([3, 1, 3], [{"name": "s", "found": [], "story": []}])
+
+
+async def test_what_a_watch_has_missed_is_read_from_a_list() -> None:
+    def pod(name: str, version: str) -> dict[str, Any]:
+        return {"metadata": {"name": name, "namespace": "story-00001", "uid": name, "resourceVersion": version}}
+
+    now, resumed = [pod("changed", "7"), pod("new", "8")], asyncio.Event()
+
+    class Forgetful:
+        async def get(self, *request: Any) -> dict[str, Any]:
+            return {"metadata": {"resourceVersion": "9"}, "items": now}
+
+        async def watch(self, path: str, params: dict[str, str]) -> AsyncIterator[WatchEvent]:
+            if params["resourceVersion"] == "9":
+                resumed.set()
+                return
+            for one in (pod("changed", "2"), pod("gone", "3")):
+                yield WatchEvent("ADDED", json.dumps(one).encode())
+            yield WatchEvent("ERROR", b'{"kind":"Status","metadata":{},"code":410}')
+
+    stage = Stage(cast(Any, Forgetful()))
+    following = asyncio.create_task(stage._follow(WATCHED["Pod"], "1"))
+    await asyncio.wait_for(resumed.wait(), SECONDS)
+    following.cancel()
+    assert stage.scenes["story-00001"].of_kind("Pod") == [{"apiVersion": "v1", "kind": "Pod", **one} for one in now]

@@ -110,6 +110,8 @@ class Objects:
         try:
             async with asyncio.timeout(seconds):
                 async for event in self._client.watch(collection, query):
+                    if event.type == "ERROR":  # its object is a Status
+                        return await self.get(what, namespace)
                     return None if event.type == "DELETED" else json.loads(event.object)
         except TimeoutError:
             pass

@@ -1,0 +1,31 @@
+"""Waiting for an object by its name."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any, cast
+
+from apimachinery import Obj
+from kubeclient.objects import Objects
+from kubeclient.rest import WatchEvent
+
+
+async def test_the_error_that_ends_a_watch_is_not_taken_for_the_object() -> None:
+    class Forgetful:
+        version = "1"
+
+        async def get(self, *request: Any) -> Obj:
+            return {"metadata": {"resourceVersion": self.version}}
+
+        find = get
+
+        async def watch(self, *request: Any) -> AsyncIterator[WatchEvent]:
+            self.version = "2"
+            yield WatchEvent("ERROR", b'{"kind":"Status","metadata":{},"status":"Failure","code":410}')
+
+    class Pods(Objects):
+        async def _path(self, what: str, namespace: str) -> str:
+            return f"/api/v1/namespaces/{namespace}/{what}"
+
+    found = await Pods(cast(Any, Forgetful()), "test").changed("pods/a", "x", "1", 1)
+    assert found == {"metadata": {"resourceVersion": "2"}}

@@ -91,5 +91,6 @@ def restore(file: Path, state_dir: Path, node_ip: str) -> None:
     except OSError as error:
         stop(f"{file} cannot be restored to {layout.state}: {error.strerror or error}")
     progress.say(f"node {wanted.node_name} with address {wanted.node_ip} is in {layout.state}")
+    progress.say("volumes that are newer than the backup keep their data on workers, in kubelet/node-folders")
     where = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
     click.echo(f"\nStart the cluster: {host.as_root(f'up{where}')}")

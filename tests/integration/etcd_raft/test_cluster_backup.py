@@ -146,6 +146,7 @@ def test_a_cluster_comes_back_in_another_folder_at_another_address(tmp_path: Pat
 
     done = skiff("restore", file, "--state-dir", second.state, "--node-ip", "127.0.0.2")
     assert done.exit_code == 0, done.output
+    assert "newer than the backup keep their data on workers" in done.output
     restored = settings.load(second.settings)
     assert restored is not None
     # The host gets another address before the cluster is started for the first time.

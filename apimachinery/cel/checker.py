@@ -6,7 +6,7 @@ Collects all errors, in cel-go's words. Variables of type dyn are not checked he
 from collections.abc import Mapping
 
 from apimachinery.cel import ast, literals, types
-from apimachinery.cel.errors import CelTypeError, Issue
+from apimachinery.cel.errors import CelCompileError, Issue
 from apimachinery.cel.lexer import issue
 from apimachinery.cel.library import Function
 from apimachinery.cel.types import DYN, ERROR, CelKind, ObjectTypes, Type, Unifier, is_optional, list_of, optional_of
@@ -20,15 +20,15 @@ def check(
     functions: Mapping[str, Function],
     provider: ObjectTypes,
 ) -> Type:
-    """The type of the whole expression. Raises CelTypeError with all errors."""
+    """The type of the whole expression. Raises CelCompileError with all errors."""
     checker = Checker(text, variables, functions, provider)
     checker.check(tree)
     if checker.issues:
-        raise CelTypeError(text, checker.issues)
+        raise CelCompileError(text, checker.issues)
     checker.settle()
     found = literals.complaints(text, tree)
     if found:
-        raise CelTypeError(text, found)
+        raise CelCompileError(text, found)
     return tree.type
 
 

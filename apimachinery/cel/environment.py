@@ -6,7 +6,7 @@ from typing import Any
 
 from apimachinery.cel.ast import DEEPEST, CelNode
 from apimachinery.cel.checker import check
-from apimachinery.cel.errors import CelError, CelTypeError, CostExceeded, OutOfBudget
+from apimachinery.cel.errors import CelCompileError, CelError, CostExceeded, OutOfBudget
 from apimachinery.cel.lexer import issue
 from apimachinery.cel.library import Function, Library, Overload
 from apimachinery.cel.parser import parse
@@ -51,11 +51,9 @@ class Environment:
         self.provider = provider or ObjectTypes()
         self._functions = _functions(libraries)
 
-    def compile(self, text: str, wanted: Type | None = None) -> "Program":
-        """Raises CelSyntaxError, or CelTypeError where names and types do not fit."""
+    def compile(self, text: str) -> "Program":
+        """Raises CelCompileError if the text is not in the language, or names and types do not fit."""
         tree = self.checked(text)
-        if wanted is not None and tree.type != wanted:
-            raise WrongResult(text, tree.type)
         try:
             return Program(text, tree)
         except RecursionError:
@@ -71,16 +69,8 @@ class Environment:
         return tree
 
 
-def _too_deep(text: str) -> CelTypeError:
-    return CelTypeError(text, [issue(text, -1, f"expression recursion limit exceeded: {DEEPEST}")])
-
-
-class WrongResult(CelTypeError):
-    """The expression is valid, but its result has the type `given` instead of the wanted one."""
-
-    def __init__(self, text: str, given: Type) -> None:
-        super().__init__(text, [])
-        self.given = given
+def _too_deep(text: str) -> CelCompileError:
+    return CelCompileError(text, [issue(text, -1, f"expression recursion limit exceeded: {DEEPEST}")])
 
 
 class Program:

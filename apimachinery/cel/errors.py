@@ -37,15 +37,6 @@ class CelCompileError(Exception):
         if len(ordered) > _MOST:
             shown.append(f"{len(ordered) - _MOST} more errors were truncated")
         super().__init__("\n".join(shown))
-        self.issues = ordered
-
-
-class CelSyntaxError(CelCompileError):
-    """The text is not in the language."""
-
-
-class CelTypeError(CelCompileError):
-    """Names, fields or types do not fit."""
 
 
 class CelError(Exception):

@@ -3,7 +3,7 @@
 import re
 from typing import NamedTuple
 
-from apimachinery.cel.errors import CelSyntaxError, Issue
+from apimachinery.cel.errors import CelCompileError, Issue
 
 LIMIT = 100_000
 END = "<EOF>"
@@ -56,12 +56,12 @@ def issue(text: str, offset: int, message: str) -> Issue:
     return Issue(before + 1, offset - (text.rfind("\n", 0, offset) + 1), message)
 
 
-def wrong(text: str, offset: int, message: str) -> CelSyntaxError:
-    return CelSyntaxError(text, [issue(text, offset, message)])
+def wrong(text: str, offset: int, message: str) -> CelCompileError:
+    return CelCompileError(text, [issue(text, offset, message)])
 
 
 def tokens(text: str) -> list[Token]:
-    """All tokens and the end. Raises CelSyntaxError."""
+    """All tokens and the end. Raises CelCompileError."""
     if len(text) > LIMIT:
         raise wrong(text, -1, f"expression code point size exceeds limit: size: {len(text)}, limit {LIMIT}")
     found, offset = [], 0

@@ -26,7 +26,7 @@ _TOO_DEEP = f"expression recursion limit exceeded: {ast.DEEPEST}"
 
 
 def parse(text: str, binds: bool = False) -> ast.CelNode:
-    """The tree of an expression. Raises CelSyntaxError, also if it is nested more deeply than upstream allows."""
+    """The tree of an expression. Raises CelCompileError, also if it is nested more deeply than upstream allows."""
     try:
         tree = _Parser(text, binds).parse()
     except RecursionError:

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from apimachinery.cel.environment import Environment
-from apimachinery.cel.errors import CelCompileError, CelError, CelSyntaxError
+from apimachinery.cel.errors import CelCompileError, CelError
 from apimachinery.cel.types import DYN, INT, UINT
 from apimachinery.cel.values import INT_MAX, INT_MIN, UINT_MAX, UInt
 
@@ -136,5 +136,5 @@ def test_long_chains_of_logic_are_fine() -> None:
 def test_the_deepest_that_is_allowed_runs() -> None:
     assert ANYTHING.compile("(" * 240 + "a" + ")" * 240).run({"a": 1}) == 1
     assert ANYTHING.compile("a" + " + 1" * 240).run({"a": 1}) == 241
-    with pytest.raises(CelSyntaxError):
+    with pytest.raises(CelCompileError):
         ANYTHING.compile("a" + " + 1" * 260)

@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 
 from apimachinery.cel.environment import Budget, Environment
-from apimachinery.cel.errors import CelCompileError, CelError, CelSyntaxError, CelTypeError, CostExceeded, OutOfBudget
-from apimachinery.cel.types import BOOL, DYN, INT, STRING, list_of
+from apimachinery.cel.errors import CelCompileError, CelError, CostExceeded, OutOfBudget
+from apimachinery.cel.types import DYN, INT, STRING, list_of
 
 OBJECT = {"metadata": {"name": "abc"}, "spec": {"replicas": 3, "list": [1], "none": None, "ratio": 1.5}}
 ENVIRONMENT = Environment({"object": DYN, "x": INT, "s": STRING, "ints": list_of(INT)})
@@ -147,49 +147,45 @@ def test_errors(text: str, expected: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "kind", "expected"),
+    ("text", "expected"),
     [
-        ("foo", CelTypeError, "ERROR: <input>:1:1: undeclared reference to 'foo' (in container '')\n | foo\n | ^"),
+        ("foo", "ERROR: <input>:1:1: undeclared reference to 'foo' (in container '')\n | foo\n | ^"),
         (
             "object.all(x, y == 1)",
-            CelTypeError,
             "ERROR: <input>:1:15: undeclared reference to 'y' (in container '')\n"
             " | object.all(x, y == 1)\n | ..............^",
         ),
         (
             "1 + 'a'",
-            CelTypeError,
             "ERROR: <input>:1:3: found no matching overload for '_+_' applied to '(int, string)'\n | 1 + 'a'\n | ..^",
         ),
         (
             "s.startsWith(1)",
-            CelTypeError,
             "ERROR: <input>:1:13: found no matching overload for 'startsWith' applied to 'string.(int)'\n"
             " | s.startsWith(1)\n | ............^",
         ),
-        ("x.foo", CelTypeError, "ERROR: <input>:1:2: type 'int' does not support field selection\n | x.foo\n | .^"),
-        ("[1, 'a']", CelTypeError, "ERROR: <input>:1:5: expected type 'int' but found 'string'\n | [1, 'a']\n | ....^"),
-        ("for", CelSyntaxError, "ERROR: <input>:1:1: reserved identifier: for\n | for\n | ^"),
-        ("has(s)", CelSyntaxError, "ERROR: <input>:1:5: invalid argument to has() macro\n | has(s)\n | ....^"),
+        ("x.foo", "ERROR: <input>:1:2: type 'int' does not support field selection\n | x.foo\n | .^"),
+        ("[1, 'a']", "ERROR: <input>:1:5: expected type 'int' but found 'string'\n | [1, 'a']\n | ....^"),
+        ("for", "ERROR: <input>:1:1: reserved identifier: for\n | for\n | ^"),
+        ("has(s)", "ERROR: <input>:1:5: invalid argument to has() macro\n | has(s)\n | ....^"),
         (
             "1 1",
-            CelSyntaxError,
             "ERROR: <input>:1:3: Syntax error: extraneous input '1' expecting <EOF>\n | 1 1\n | ..^",
         ),
-        ("é\n  && x", CelSyntaxError, "ERROR: <input>:1:1: Syntax error: token recognition error at: 'é'\n | é\n | ＾"),
-        ("s.matches('[')", CelTypeError, "ERROR: <input>:1:11: invalid matches argument"),
-        ("s.find('[')", CelTypeError, "ERROR: <input>:1:8: invalid find argument"),
-        ("duration('x')", CelTypeError, "ERROR: <input>:1:10: invalid duration argument"),
-        ("timestamp('x')", CelTypeError, "ERROR: <input>:1:11: invalid timestamp argument"),
-        ("{'a': 1, 'b': 'c'}", CelTypeError, "ERROR: <input>:1:15: expected type 'int' but found 'string'"),
-        ("9223372036854775808", CelSyntaxError, "ERROR: <input>:1:1: invalid int literal"),
-        ("[" * 300, CelSyntaxError, "ERROR: <input>:-1:0: expression recursion limit exceeded: 250"),
-        ("x" + ".a" * 300, CelSyntaxError, "ERROR: <input>:-1:0: expression recursion limit exceeded: 250"),
-        ("'" + "a" * 100_000, CelSyntaxError, "ERROR: <input>:-1:0: expression code point size exceeds limit"),
+        ("é\n  && x", "ERROR: <input>:1:1: Syntax error: token recognition error at: 'é'\n | é\n | ＾"),
+        ("s.matches('[')", "ERROR: <input>:1:11: invalid matches argument"),
+        ("s.find('[')", "ERROR: <input>:1:8: invalid find argument"),
+        ("duration('x')", "ERROR: <input>:1:10: invalid duration argument"),
+        ("timestamp('x')", "ERROR: <input>:1:11: invalid timestamp argument"),
+        ("{'a': 1, 'b': 'c'}", "ERROR: <input>:1:15: expected type 'int' but found 'string'"),
+        ("9223372036854775808", "ERROR: <input>:1:1: invalid int literal"),
+        ("[" * 300, "ERROR: <input>:-1:0: expression recursion limit exceeded: 250"),
+        ("x" + ".a" * 300, "ERROR: <input>:-1:0: expression recursion limit exceeded: 250"),
+        ("'" + "a" * 100_000, "ERROR: <input>:-1:0: expression code point size exceeds limit"),
     ],
 )
-def test_complaints(text: str, kind: type[Exception], expected: str) -> None:
-    with pytest.raises(kind) as caught:
+def test_complaints(text: str, expected: str) -> None:
+    with pytest.raises(CelCompileError) as caught:
         ENVIRONMENT.compile(text)
     assert str(caught.value).startswith(expected)
 
@@ -247,13 +243,6 @@ def test_chains_of_opt_map_compile_in_no_time() -> None:
     """The macro uses its target twice, so a simple compiler would double its work with each link of the chain."""
     text = "optional.of(1)" + ".optMap(v, v + 1)" * 60
     assert ENVIRONMENT.compile(text).type.name == "optional_type"
-
-
-def test_the_wanted_type_is_looked_at() -> None:
-    for text in ("1", "object.spec"):
-        with pytest.raises(CelTypeError):
-            ENVIRONMENT.compile(text, wanted=BOOL)
-    assert ENVIRONMENT.compile("object.spec == 1", wanted=BOOL).type == BOOL
 
 
 def test_data_of_another_type_than_declared_is_an_error_not_a_crash() -> None:

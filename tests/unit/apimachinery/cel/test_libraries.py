@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from apimachinery.cel.environment import Environment
-from apimachinery.cel.errors import CelError, CelTypeError
+from apimachinery.cel.errors import CelCompileError, CelError
 
 ENVIRONMENT = Environment()
 
@@ -120,7 +120,7 @@ def test_errors(text: str, expected: str) -> None:
 
 @pytest.mark.parametrize("text", ["math.greatest(1, 2)", "base64.encode(b'a')", "'a'.reverse()", "cel.bind(a, 1, a)"])
 def test_what_kubernetes_leaves_out(text: str) -> None:
-    with pytest.raises(CelTypeError):
+    with pytest.raises(CelCompileError):
         ENVIRONMENT.compile(text)
 
 

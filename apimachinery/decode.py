@@ -17,7 +17,6 @@ from apimachinery.schema.json_body import SyntaxProblem
 from apimachinery.schema.nodes import DecodeError, Findings, Mismatch, Place, SchemaNode, json_word
 
 JSON = "application/json"
-YAML = "application/yaml"
 PROTOBUF = "application/vnd.kubernetes.protobuf"
 #: Accepted in bodies although the version is no longer served: clients have sent it for years.
 _ALSO_TAKEN = frozenset((("policy/v1beta1", "Eviction"),))

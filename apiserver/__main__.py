@@ -2,7 +2,6 @@
 
 import asyncio
 import gc
-import logging
 import os
 import sys
 import uuid
@@ -20,7 +19,6 @@ from component_base.tasks import run_service, run_until, spawn
 from serving import upstreams_flags
 from serving.host import HttpsServer, listen
 
-log = logging.getLogger("apiserver")
 #: How long clients with open watches get to leave before the process ends.
 STOP_SECONDS = 2.0
 #: The same for a further worker that the load no longer needs: shells go through it. A second signal ends it.

@@ -100,7 +100,6 @@ class PodSpec(Struct, frozen=True):
     volumes: tuple[Volume, ...] = ()
     hostname: str = ""
     subdomain: str = ""
-    restartPolicy: str = "Always"
     containers: tuple[Container, ...] = ()
     initContainers: tuple[Container, ...] = ()
     tolerations: tuple[Toleration, ...] = ()

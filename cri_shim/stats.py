@@ -30,7 +30,7 @@ def parse_network(text: str) -> list[tuple[str, int, int, int, int]]:
 
 class Stats:
     def __init__(self, core: Core, cgroups: CgroupReader, backend: ContainerBackend, image_root: str) -> None:
-        self._core, self._cgroups, self._backend, self._image_root = core, cgroups, backend, image_root
+        self._core, self._cgroups, self._image_root = core, cgroups, image_root
         self._last_cpu: dict[str, tuple[int, int, int]] = {}
         self._layers = LastFigures(backend.disk_usage, core.clock, WRITABLE_PERIOD)
 

@@ -50,7 +50,6 @@ class ServiceCIDR(Struct, frozen=True):
 
 class SliceEndpoint(views.SliceEndpoint, frozen=True):
     nodeName: str | None = None
-    zone: str | None = None
     hints: views.Hints | None = None
 
 

@@ -46,8 +46,6 @@ class AggregatedServer:
     authority: bytes
     verify: bool
     available: bool
-    group_priority: int
-    version_priority: int
 
     @property
     def server_name(self) -> str:
@@ -155,8 +153,6 @@ def backend_of(obj: Obj) -> AggregatedServer:
         authority,
         not spec.get("insecureSkipTLSVerify"),
         is_true(obj, "Available"),
-        int(spec.get("groupPriorityMinimum") or 0),
-        int(spec.get("versionPriority") or 0),
     )
 
 

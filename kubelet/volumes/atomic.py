@@ -18,10 +18,6 @@ DATA = "..data"
 NEW_DATA = "..data_tmp"
 
 
-class UnsafePath(ValueError):
-    """A path that would leave the volume or collide with the writer's own names."""
-
-
 @dataclass(frozen=True, slots=True)
 class File:
     data: bytes
@@ -30,15 +26,15 @@ class File:
 
 
 def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int | None = None) -> bool:
-    """Makes `target` contain exactly `payload`. Returns False if it did already."""
+    """Makes `target` contain exactly `payload`. Returns False if it did already. Raises ValueError for unsafe paths."""
     for path in payload:
         parts = path.split("/")
         if not path or path.startswith("/") or len(path) > 4096:
-            raise UnsafePath(f"invalid path: {path!r} must be relative and not empty")
+            raise ValueError(f"invalid path: {path!r} must be relative and not empty")
         if ".." in parts:
-            raise UnsafePath(f"invalid path: {path!r} must not contain '..'")
+            raise ValueError(f"invalid path: {path!r} must not contain '..'")
         if parts[0].startswith(".."):
-            raise UnsafePath(f"invalid path: {path!r} must not start with '..'")
+            raise ValueError(f"invalid path: {path!r} must not start with '..'")
     payload = {os.path.normpath(path): file for path, file in payload.items()}
     target.mkdir(parents=True, exist_ok=True)
     current = _current(target)

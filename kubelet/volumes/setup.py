@@ -6,7 +6,6 @@ mounts below the folder are unmounted, then the folder is removed, never through
 """
 
 import asyncio
-import logging
 import os
 import stat
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -36,7 +35,6 @@ from kubelet.volumes.ownership import give_to_group
 from kubelet.volumes.payload import NotYet, VolumeError, is_payload_volume, named_objects, volume_payload
 from skiff_pb.cri import runtime_pb2 as cri
 
-log = logging.getLogger(__name__)
 #: Where upstream's kubelet has its files, unless it is told otherwise.
 UPSTREAM_ROOT = Path("/var/lib/kubelet")
 _PROPAGATION = {"HostToContainer": cri.PROPAGATION_HOST_TO_CONTAINER, "Bidirectional": cri.PROPAGATION_BIDIRECTIONAL}

@@ -43,9 +43,7 @@ def next_time(wanted: Backups) -> float:
     return earlier[-1][0] + wanted.every_seconds if earlier else 0.0
 
 
-def drop_oldest(wanted: Backups) -> list[Path]:
+def drop_oldest(wanted: Backups) -> None:
     """Deletes the oldest backups, so that `keep` are left. Raises OSError."""
-    surplus = [path for _, path in made(wanted)[: -wanted.keep]]
-    for path in surplus:
+    for _, path in made(wanted)[: -wanted.keep]:
         path.unlink(missing_ok=True)
-    return surplus

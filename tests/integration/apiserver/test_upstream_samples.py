@@ -15,7 +15,7 @@ import orjson
 import yaml
 
 from apimachinery import Obj, protobuf
-from apimachinery.decode import JSON, PROTOBUF, YAML, decode
+from apimachinery.decode import JSON, PROTOBUF, decode
 from apimachinery.resources import ResourceInfo
 from apiserver.storage import encoding
 from kinds.resources import RESOURCES
@@ -35,14 +35,14 @@ async def store(url: str, values: dict[str, bytes]) -> None:
 def read(api: httpx.Client, one: ResourceInfo, sample: Obj) -> None:
     metadata = sample["metadata"]
     path = one.path(metadata["namespace"], metadata["name"])
-    found = {media: api.get(path, headers={"accept": media}) for media in (JSON, YAML, PROTOBUF)}
+    found = {media: api.get(path, headers={"accept": media}) for media in (JSON, "application/yaml", PROTOBUF)}
     assert {one.status_code for one in found.values()} == {200}, (path, found[JSON].text)
     obj = found[JSON].json()
     # The store's revision takes the place of the sample's, and no server stores selfLink.
     kept = {name: value for name, value in metadata.items() if name != "selfLink"}
     kept["resourceVersion"] = obj["metadata"]["resourceVersion"]
     assert obj == {**sample, "metadata": kept}, path
-    assert yaml.safe_load(found[YAML].content) == obj, path
+    assert yaml.safe_load(found["application/yaml"].content) == obj, path
     assert found[PROTOBUF].content == protobuf.encode(obj), path
     assert protobuf.decode(found[PROTOBUF].content) == obj, path
 

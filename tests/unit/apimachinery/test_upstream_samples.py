@@ -9,7 +9,7 @@ import orjson
 import pytest
 
 from apimachinery import protobuf
-from apimachinery.decode import JSON, PROTOBUF, YAML, Kinded, decode
+from apimachinery.decode import JSON, PROTOBUF, Kinded, decode
 from apimachinery.schema import build, definitions
 from kinds.resources import RESOURCES
 
@@ -27,7 +27,11 @@ if SAMPLES.is_dir():  # otherwise there is nothing to skip, which CI does not al
             if path.exists() and not kind.endswith("Options"):  # those are parameters of requests
                 known += 1
                 obj, message = orjson.loads(path.read_bytes()), path.with_suffix(".pb").read_bytes()
-                bodies = {JSON: path.read_bytes(), YAML: path.with_suffix(".yaml").read_bytes(), PROTOBUF: message}
+                bodies = {
+                    JSON: path.read_bytes(),
+                    "application/yaml": path.with_suffix(".yaml").read_bytes(),
+                    PROTOBUF: message,
+                }
                 decoded = [decode(one, body, media) for media, body in bodies.items()]
                 assert [each.obj for each in decoded] == [obj] * 3, path.name
                 assert not any(each.findings for each in decoded), path.name

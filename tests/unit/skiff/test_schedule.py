@@ -38,9 +38,9 @@ def test_the_oldest_of_this_node_go(wanted: Backups, tmp_path: Path) -> None:
     assert schedule.next_time(wanted) < NOW, "the first is due at once"
     files = [save(wanted, NOW + hours * HOUR) for hours in (0, 6, 12)]
     assert schedule.next_time(wanted) == NOW + 18 * HOUR
-    assert schedule.drop_oldest(wanted) == files[:1]
-    assert sorted(tmp_path.iterdir()) == sorted([*others, *files[1:]])
-    assert schedule.drop_oldest(wanted) == []
+    for _ in range(2):
+        schedule.drop_oldest(wanted)
+        assert sorted(tmp_path.iterdir()) == sorted([*others, *files[1:]])
 
 
 async def test_a_backup_that_fails_is_tried_again_before_the_next_is_due(

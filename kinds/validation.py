@@ -54,17 +54,17 @@ def _new_metadata(info: ResourceInfo, rules: Rules, obj: Obj) -> Errors:
     meta = obj.get("metadata") or {}
     if not rules.prefix:
         meta = {name: value for name, value in meta.items() if name != "generateName"}
-    return [*object_meta(meta, info.namespaced, rules.name), *_finalizers(info, rules, meta)]
+    return [*object_meta(meta, info.namespaced, rules.name), *_finalizers(rules, meta)]
 
 
-def _finalizers(info: ResourceInfo, rules: Rules, meta: Obj) -> Errors:
+def _finalizers(rules: Rules, meta: Obj) -> Errors:
     return standard_finalizers(meta) if rules.core_finalizers and meta.get("finalizers") else []
 
 
 def validate_update(info: ResourceInfo, obj: Obj, old: Obj) -> list[FieldError]:
     """The errors of a new version of a stored object."""
     rules = info.strategy.rules
-    found = [*_changed_metadata(info, rules, obj, old), *_fields(info, obj, old)]
+    found = [*_changed_metadata(rules, obj, old), *_fields(info, obj, old)]
     if rules.meta_on_update:
         found += _new_metadata(info, rules, obj)
     if rules.update is not None:
@@ -74,11 +74,11 @@ def validate_update(info: ResourceInfo, obj: Obj, old: Obj) -> list[FieldError]:
     return found
 
 
-def _changed_metadata(info: ResourceInfo, rules: Rules, obj: Obj, old: Obj) -> Errors:
+def _changed_metadata(rules: Rules, obj: Obj, old: Obj) -> Errors:
     meta = obj.get("metadata") or {}
     yield from object_meta_update(meta, old.get("metadata") or {})
     if rules.metadata:
-        yield from _finalizers(info, rules, meta)
+        yield from _finalizers(rules, meta)
 
 
 def validate_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, old: Obj) -> list[FieldError]:
@@ -89,7 +89,7 @@ def validate_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, 
     rule = rules.subresources.get(subresource)
     if rule is None and subresource != "status":
         return validate_update(info, obj, old)
-    found = [*_changed_metadata(info, rules, obj, old), *_fields(info, obj, old)]
+    found = [*_changed_metadata(rules, obj, old), *_fields(info, obj, old)]
     if rule:
         found += rule(obj, old)
     return found

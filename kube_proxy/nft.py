@@ -27,15 +27,12 @@ class NftError(Exception):
 
 
 class Nft:
-    def __init__(self, program: str = "nft") -> None:
-        self._program = program
-
     async def apply(self, transaction: str) -> None:
         """Raises NftError if nothing was changed."""
         try:
-            ended = await run_program([self._program, "-f", "-"], transaction.encode())
+            ended = await run_program(["nft", "-f", "-"], transaction.encode())
         except OSError as error:
-            raise NftError(f"{self._program} cannot be run: {error.strerror}") from error
+            raise NftError(f"nft cannot be run: {error.strerror}") from error
         if ended.code != 0:
             raise NftError("; ".join(ended.errors.decode("utf-8", "replace").splitlines()[:3]))
 

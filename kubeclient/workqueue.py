@@ -32,11 +32,10 @@ class ShutDown(Exception):
 
 
 class WorkQueue(Generic[K]):
-    def __init__(self, name: str, clock: Clock, base_delay: float = BASE_DELAY, max_delay: float = MAX_DELAY) -> None:
+    def __init__(self, name: str, clock: Clock, max_delay: float = MAX_DELAY) -> None:
         """`name` is that of its metrics."""
         self._name = name
         self._clock = clock
-        self._base = base_delay
         self._max = max_delay
         self._order: deque[K] = deque()
         self._dirty: dict[K, float] = {}  # to process: in _order, or added again while in _processing; since when
@@ -84,7 +83,7 @@ class WorkQueue(Generic[K]):
         failures = self._failures.get(key, 0)
         self._failures[key] = failures + 1
         RETRIES.add(self._name)
-        self.add_after(key, min(self._base * 2.0 ** min(failures, 60), self._max))
+        self.add_after(key, min(BASE_DELAY * 2.0 ** min(failures, 60), self._max))
 
     def forget(self, key: K) -> None:
         """Resets the delay: the key's next failure counts as its first."""

@@ -120,14 +120,14 @@ class Keeper:
     async def _empty_once(self, name: str) -> bool:
         """Whether another try is needed."""
         try:
-            await self._say(name, True, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
+            await self._say(name, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
             definition = self._read(name)
             if definition is None:
                 return False
             if not is_true(definition, "Established"):
                 await self._finish(name, "NeverEstablished", "resource was never established")
             elif problem := await self._delete_instances(name):
-                await self._say(name, True, *problem)
+                await self._say(name, *problem)
                 return True
             else:
                 await self._finish(name, "InstanceDeletionCompleted", "removed all instances")
@@ -136,10 +136,10 @@ class Keeper:
             return True
         return False
 
-    async def _say(self, name: str, state: bool, reason: str, message: str) -> None:
+    async def _say(self, name: str, reason: str, message: str) -> None:
         def change(current: Obj) -> Obj | None:
             before = [dict(one) for one in current["status"].get("conditions") or ()]
-            conditions.put(current, "Terminating", state, reason, message, self._clock.now())
+            conditions.put(current, "Terminating", True, reason, message, self._clock.now())
             return current if current["status"]["conditions"] != before else None
 
         await self._write(name, change)

@@ -51,12 +51,10 @@ class Images:
 
 
 @asynccontextmanager
-async def open_images(
-    containerd: str, namespace: str = NAMESPACE, mirrors: Mapping[str, str] | None = None
-) -> AsyncIterator[Images]:
+async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None) -> AsyncIterator[Images]:
     """`mirrors`: the URL to use for a registry, by its host."""
     channel = Http2Channel(containerd)
-    client = Containerd(channel, namespace)
+    client = Containerd(channel, NAMESPACE)
     try:
         yield Images(client, mirrors)
     finally:

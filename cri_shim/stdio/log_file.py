@@ -44,9 +44,8 @@ def log_line(stream: str, now_ns: int, text: bytes) -> bytes:
 class LogFramer:
     """Converts one stream of a container to log lines; buffers at most one unfinished line."""
 
-    def __init__(self, stream: str, max_line: int = MAX_LINE) -> None:
+    def __init__(self, stream: str) -> None:
         self._stream = stream.encode()
-        self._max_line = max_line
         self.pending = b""
 
     def feed(self, data: bytes, now_ns: int) -> bytes:
@@ -68,9 +67,9 @@ class LogFramer:
         return line
 
     def _cut(self, line: bytes, head: bytes, output: list[bytes]) -> bytes:
-        while len(line) > self._max_line:
-            output.append(head + b" P " + line[: self._max_line] + b"\n")
-            line = line[self._max_line :]
+        while len(line) > MAX_LINE:
+            output.append(head + b" P " + line[:MAX_LINE] + b"\n")
+            line = line[MAX_LINE:]
         return line
 
 

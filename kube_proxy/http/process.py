@@ -45,9 +45,8 @@ class PortsTaken(ProxyError):
 
 
 class HaproxyProcess:
-    def __init__(self, folder: Path, program: str = "haproxy") -> None:
+    def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self._program = program
         self._child: subprocess.Popen[bytes] | None = None  # to be reaped
 
     @property
@@ -81,7 +80,7 @@ class HaproxyProcess:
         check = await self._run("-c")
         await asyncio.to_thread(check.wait)
         if check.returncode != 0:
-            raise FilesRefused(self.complaint() or f"{self._program} refuses its files")
+            raise FilesRefused(self.complaint() or "haproxy refuses its files")
 
     async def load(self) -> None:
         """Starts HAProxy or lets it read its files, which have to be checked before. Raises ProxyError."""
@@ -128,7 +127,7 @@ class HaproxyProcess:
     async def _run(self, mode: str) -> subprocess.Popen[bytes]:
         """Its messages go to a file, since each change of files makes five. The file begins anew with each check."""
         master = ["-S", f"{self.folder / MASTER_SOCKET},mode,600"] if mode == "-W" else []
-        command = [self._program, mode, *master, "-f", str(self.folder / CONFIG)]
+        command = ["haproxy", mode, *master, "-f", str(self.folder / CONFIG)]
         log = self.folder / LOG
         if mode == "-c":
             log.write_bytes(b"")
@@ -146,7 +145,7 @@ class HaproxyProcess:
                     env={**os.environ, "MALLOC_TRIM_THRESHOLD_": str(KEPT_BYTES)},
                 )
         except OSError as error:
-            raise ProxyError(f"{self._program} cannot be run: {error.strerror}; install it on this node") from error
+            raise ProxyError(f"haproxy cannot be run: {error.strerror}; install it on this node") from error
 
     async def tell(self, commands: Sequence[str]) -> None:
         """Raises ProxyError if one is refused."""

@@ -13,6 +13,7 @@ from apimachinery.patch.fieldset import Path
 from apimachinery.schema import nodes
 from apimachinery.schema.nodes import Field
 
+_MAPS = (nodes.ObjectNode, nodes.FieldsNode, nodes.MapNode)
 _STRINGS = (nodes.StringNode, nodes.BytesNode)
 _DUPLICATE = "duplicate entries"
 _NUMBERS = (nodes.IntegerNode, nodes.NumberNode)
@@ -39,15 +40,11 @@ def _check(value: Any, typed: Field, path: Path) -> Iterator[Complaint]:
     node = typed.node
     if value is None:
         return
-    if isinstance(node, nodes.ObjectNode):
+    if isinstance(node, _MAPS) and not isinstance(value, dict):
+        yield Complaint(path, f"expected map, got {to_json(value)}")
+    elif isinstance(node, nodes.ObjectNode):
         yield from _check_object(value, node, path)
-    elif isinstance(node, nodes.FieldsNode):
-        if not isinstance(value, dict):
-            yield Complaint(path, f"expected map, got {to_json(value)}")
     elif isinstance(node, nodes.MapNode):
-        if not isinstance(value, dict):
-            yield Complaint(path, f"expected map, got {to_json(value)}")
-            return
         for name, item in value.items():
             yield from _check(item, node.part, (*path, fieldset.field(name)))
     elif isinstance(node, nodes.ListNode):
@@ -57,9 +54,6 @@ def _check(value: Any, typed: Field, path: Path) -> Iterator[Complaint]:
 
 
 def _check_object(value: Any, node: nodes.ObjectNode, path: Path) -> Iterator[Complaint]:
-    if not isinstance(value, dict):
-        yield Complaint(path, f"expected map, got {to_json(value)}")
-        return
     for name, item in value.items():
         known = node.fields.get(name)
         if known is not None:

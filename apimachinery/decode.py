@@ -1,7 +1,6 @@
 """Decodes request bodies to objects of a kind: syntax, `apiVersion` and `kind`, types, unknown and duplicate fields."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, Protocol
 
 from msgspec import Struct
@@ -9,7 +8,7 @@ from msgspec import Struct
 from apimachinery.errors import StatusError, bad_request, invalid
 from apimachinery.fields import Path, quote
 from apimachinery.fields import invalid as wrong
-from apimachinery.gvk import join_api_version, split_api_version
+from apimachinery.gvk import GroupVersionKind, join_api_version, split_api_version
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import json_body
 from apimachinery.schema.build import object_meta, type_of
@@ -112,7 +111,7 @@ def typed(info: Kinded, value: Any, *, partial: bool = False, known: Mapping[str
 
 def decode_options(kind: str, data: bytes, content_type: str = JSON) -> Decoded:
     """Decodes `DeleteOptions` and similar kinds, which may name any group version."""
-    info = _MetaKind(kind)
+    info = _MetaKind("", "v1", kind)
     if PROTOBUF in content_type:
         return _decode_protobuf(info, data, any_version=True)
     try:
@@ -147,11 +146,8 @@ def _decode_protobuf(info: Kinded, data: bytes, any_version: bool = False) -> De
     return Decoded(obj)
 
 
-@dataclass(frozen=True, slots=True)
-class _MetaKind:
-    kind: str
-    group: str = ""
-    version: str = "v1"
+class _MetaKind(GroupVersionKind):
+    """A kind of options: complaints about them do not name it."""
 
 
 def _declared(info: Kinded, value: Any, required: bool) -> tuple[str, str]:

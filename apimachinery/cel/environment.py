@@ -6,8 +6,8 @@ from typing import Any
 
 from apimachinery.cel.ast import DEEPEST, CelNode
 from apimachinery.cel.checker import check
-from apimachinery.cel.errors import CelCompileError, CelError, CostExceeded, OutOfBudget
-from apimachinery.cel.lexer import issue
+from apimachinery.cel.errors import CelError, CostExceeded, OutOfBudget
+from apimachinery.cel.lexer import wrong
 from apimachinery.cel.library import Function, Library, Overload
 from apimachinery.cel.parser import parse
 from apimachinery.cel.plan import BUDGET, Frame, Planner
@@ -19,6 +19,7 @@ PER_CALL_LIMIT = 1_000_000
 PER_REQUEST_BUDGET = 10_000_000
 #: The cost limit of all match conditions of one webhook or policy.
 MATCH_CONDITIONS_BUDGET = 2_500_000
+_TOO_DEEP = f"expression recursion limit exceeded: {DEEPEST}"
 
 
 class Budget:
@@ -57,7 +58,7 @@ class Environment:
         try:
             return Program(text, tree)
         except RecursionError:
-            raise _too_deep(text) from None
+            raise wrong(text, -1, _TOO_DEEP) from None
 
     def checked(self, text: str) -> CelNode:
         """The tree with its types."""
@@ -65,12 +66,8 @@ class Environment:
         try:
             check(text, tree, self.variables, self._functions, self.provider)
         except RecursionError:
-            raise _too_deep(text) from None
+            raise wrong(text, -1, _TOO_DEEP) from None
         return tree
-
-
-def _too_deep(text: str) -> CelCompileError:
-    return CelCompileError(text, [issue(text, -1, f"expression recursion limit exceeded: {DEEPEST}")])
 
 
 class Program:

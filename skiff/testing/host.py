@@ -77,12 +77,6 @@ class Host:
         """What the process has printed, which is nothing unless it failed."""
         return self._log.read_text(errors="replace").strip()
 
-    def pids(self) -> list[int]:
-        """The process that is forked for each cluster, then the clusters."""
-        assert self._process is not None, "another host has started the process"
-        pid = self._process.pid
-        return [pid, *map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())]
-
     def close(self) -> None:
         """Ends the process, unless other hosts use it."""
         os.close(self._use)

@@ -26,7 +26,8 @@ def test_no_keys_stay_if_the_process_must_be_killed(tmp_path: Path, monkeypatch:
     host = hosts.Host()
     Cluster(host.connect(), tmp_path).close()
     assert list(tmp_path.glob("skiff-testing-*"))
-    os.kill(host.pids()[0], signal.SIGSTOP)
+    assert host._process is not None
+    os.kill(host._process.pid, signal.SIGSTOP)
     host.close()
     assert not list(tmp_path.glob("skiff-testing-*"))
 

@@ -73,7 +73,8 @@ def _counts(kind: str, spec: Obj, status: Obj) -> list[str]:
     rolling = strategy.get("rollingUpdate") or {}
     if kind == "StatefulSet":
         lines = [f"Replicas:\t{wanted} desired | {there} total", f"Update Strategy:\t{strategy.get('type', '')}"]
-        return lines + ([f"  Partition:\t{rolling.get('partition', 0)}"] if rolling else [])
+        titles = {"partition": "Partition", "maxUnavailable": "MaxUnavailable"}
+        return lines + [f"  {title}:\t{rolling[key]}" for key, title in titles.items() if key in rolling]
     if kind == "Deployment":
         counts = f"{wanted} desired | {status.get('updatedReplicas', 0)} updated | {there} total"
         ready = f"{status.get('availableReplicas', 0)} available | {status.get('unavailableReplicas', 0)} unavailable"

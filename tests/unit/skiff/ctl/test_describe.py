@@ -62,6 +62,15 @@ def test_an_object_of_an_unknown_type_is_an_outline() -> None:
     assert found[-6:] == ["Spec:", "  L:", "    1", "  Some Field:", "    A:  true", "    A:  <nil>"]
 
 
+def test_a_stateful_set_shows_how_it_is_updated() -> None:
+    strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 1}}
+    spec = {"updateStrategy": strategy, "selector": {}, "template": {"spec": {"containers": []}}}
+    obj = {"kind": "StatefulSet", "metadata": META, "spec": spec}
+    found = [line.split() for line in described("StatefulSet", "apps", obj)]
+    assert ["Partition:", "0"] in found
+    assert ["MaxUnavailable:", "1"] in found
+
+
 def test_a_secret_shows_sizes_only() -> None:
     found = described("Secret", "", {"kind": "Secret", "metadata": META, "type": "Opaque", "data": {"p": "c2VjcmV0"}})
     assert "p:  6 bytes" in found

@@ -80,9 +80,8 @@ class KubernetesService:
         while True:
             try:
                 async with contextlib.aclosing(self._etcd.watch(prefix, prefix_end(prefix))) as changes:
-                    async for change in changes:
-                        if change.events:
-                            await self._reconcile(port)
+                    async for _ in changes:
+                        await self._reconcile(port)
             except (RpcError, StatusError) as error:
                 log.info("following the addresses of apiservers: %s", error)
             await self._clock.sleep(RENEW_SECONDS)

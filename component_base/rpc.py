@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from functools import cache
 from pathlib import Path
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol, TypeVar, runtime_checkable
 
 from google.protobuf.descriptor import MethodDescriptor, ServiceDescriptor
 from google.protobuf.descriptor_pb2 import FileDescriptorProto
@@ -113,6 +113,14 @@ class DirectStream(CallContext, Protocol):
 
     def send(self, response: bytes) -> None:
         """Does nothing after the call has ended. There is no flow control, so use it only for few and small answers."""
+
+
+@runtime_checkable
+class Pushing(Protocol):
+    """A host's context that takes responses of a stream past the handler's task, which saves two turns of the loop."""
+
+    def push(self, response: bytes) -> bool:
+        """False if there is no room now; then the handler has to yield it. No byte leaves during this call."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,17 +10,19 @@ one; a write is repeated only if none of it can have been sent.
 import contextlib
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from typing import Any, Self, TypeVar
+from weakref import WeakSet
 
 import msgspec
 
 from component_base.clock import Clock, SystemClock
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import ClientTls, Code, RpcError
+from component_base.varints import number, sized, varint
 from kubeclient.etcd3_endpoints import Endpoints
-from kubeclient.etcd3_watch import KeyValue, WatchHub, WatchResponse, key_value, prefix_end
+from kubeclient.etcd3_watch import KeyValue, Watch, key_value, prefix_end
 from skiff_pb.etcd import rpc_pb2
 
-__all__ = ["EtcdClient", "KeyValue", "RangeResult", "WatchResponse", "prefix_end"]
+__all__ = ["EtcdClient", "KeyValue", "RangeResult", "prefix_end"]
 
 _SERVICES = rpc_pb2.DESCRIPTOR.services_by_name
 _KV = _SERVICES["KV"]
@@ -34,7 +36,7 @@ _NEVER_SENT = ("failed to connect to all addresses", "name resolution failed", "
 #: of the second. etcd's own client does so for reads, for 2.5 s or more.
 _START_SECONDS, _PAUSE_SECONDS = 5.0, 0.025
 
-_MOD_REVISION = rpc_pb2.Compare.MOD
+_BY_MOD_REVISION = rpc_pb2.Compare(target=rpc_pb2.Compare.MOD).SerializeToString()
 
 #: A request that reads no key: only the header of the answer is needed.
 _NOTHING = rpc_pb2.RangeRequest(key=b"\0", count_only=True)
@@ -62,7 +64,7 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class EtcdClient:
-    """One client per process is enough: all calls share one connection per endpoint, and all watches share one stream.
+    """One client per process is enough: all calls and watches share one connection per endpoint.
 
     `endpoints` are URLs or `host:port`; `tls` applies to all of them. `timeout`: seconds for each attempt of a call.
     """
@@ -74,11 +76,10 @@ class EtcdClient:
         clock = clock or SystemClock()
         self._timeout = timeout
         self._clock = clock
-        self._endpoints = Endpoints(endpoints, tls, clock, lambda: self._watches.move())
-        self._watches = WatchHub(self._endpoints, clock)
+        self._endpoints = Endpoints(endpoints, tls, clock, self._moved)
+        self._watches: WeakSet[Watch] = WeakSet()
 
     async def close(self) -> None:
-        await self._watches.close()
         await self._endpoints.close()
 
     async def __aenter__(self) -> Self:
@@ -112,15 +113,13 @@ class EtcdClient:
 
         Returns the write's revision, 0 if there was none.
         """
-        request = rpc_pb2.TxnRequest()
-        compare = request.compare.add()
-        compare.target, compare.key, compare.mod_revision = _MOD_REVISION, key, expected
+        # A TxnRequest by hand, since every write of a cluster is one: protobuf's objects take three times as long.
+        compare = _BY_MOD_REVISION + sized(b"\x1a", key) + b"\x30" + varint(expected)
         if value is None:
-            request.success.add().request_delete_range.key = key
+            operation = sized(b"\x1a", sized(b"\x0a", key))
         else:
-            put = request.success.add().request_put
-            put.key, put.value, put.lease = key, value, lease
-        found = await self._call(_KV, "Txn", request)
+            operation = sized(b"\x12", sized(b"\x0a", key) + sized(b"\x12", value) + number(b"\x18", lease))
+        found = await self._call(_KV, "Txn", sized(b"\x0a", compare) + sized(b"\x12", operation))
         return found.header.revision if found.succeeded else 0
 
     async def revision(self) -> int:
@@ -132,14 +131,22 @@ class EtcdClient:
 
     # -- Watches
 
-    def watch(self, key: bytes, range_end: bytes = b"", start_revision: int = 0) -> AsyncGenerator[WatchResponse, None]:
-        """Yields events from `start_revision` on (0: from now on), for ever. It reconnects without missing any.
+    def watch(
+        self, key: bytes, range_end: bytes = b"", start_revision: int = 0
+    ) -> AsyncGenerator[list[KeyValue], None]:
+        """Yields changes from `start_revision` on (0: from now on), for ever and in order; those of one revision come
+        together. It reconnects without missing any.
 
         It only ends with an `RpcError`: OUT_OF_RANGE "…has been compacted" if the caller must list again, or another
         one if the server refuses the watch. Close the iterator (or cancel its reader) to end the watch.
         """
-        request = rpc_pb2.WatchCreateRequest(key=key, range_end=range_end, start_revision=start_revision, fragment=True)
-        return self._watches.watch(request)
+        watch = Watch(self._endpoints, self._clock, key, range_end, start_revision)
+        self._watches.add(watch)
+        return watch.changes()
+
+    def _moved(self) -> None:
+        for watch in self._watches:
+            watch.move()
 
     # -- Leases
 

@@ -3,6 +3,8 @@
 import struct
 from collections.abc import Iterator
 
+from component_base.varints import varint
+
 VARINT, FIXED64, LENGTH, FIXED32 = 0, 1, 2, 5
 _DOUBLE = struct.Struct("<d")
 _SIGN, _WRAP = 1 << 63, 1 << 64
@@ -59,19 +61,6 @@ def signed(value: int) -> int:
 
 def double(data: bytes, at: int) -> float:
     return _DOUBLE.unpack_from(data, at)[0]
-
-
-def varint(value: int) -> bytes:
-    """Encodes a number; negative ones take ten bytes, in two's complement."""
-    if 0 <= value < 0x80:
-        return bytes((value,))
-    value &= _WRAP - 1
-    out = bytearray()
-    while value > 0x7F:
-        out.append(value & 0x7F | 0x80)
-        value >>= 7
-    out.append(value)
-    return bytes(out)
 
 
 def number_field(number: int, value: int) -> bytes:

@@ -4,7 +4,7 @@ All other parts see plain JSON, even if upstream's apiserver has stored the valu
 """
 
 import contextlib
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import AsyncGenerator, Coroutine, Sequence
 from typing import Any, Protocol
 
 import msgspec
@@ -18,7 +18,7 @@ from component_base.clock import Clock
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.tallies import Counter
 from kinds.resources import RESOURCES
-from kubeclient.etcd3 import EtcdClient, KeyValue, RangeResult, WatchResponse
+from kubeclient.etcd3 import EtcdClient, KeyValue, RangeResult
 
 _OPERATIONS = Counter(
     "apiserver_storage_transformation_operations_total",
@@ -62,7 +62,7 @@ class EncryptedStore(EtcdClient):
             return found
         return msgspec.structs.replace(found, kvs=[await self._opened_or_marked(kv) for kv in found.kvs])
 
-    async def swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> int:
+    def swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> Coroutine[None, None, int]:
         if value is not None and (providers := self._providers(key)) is not None:
             try:
                 value = providers.seal(value, key)
@@ -70,23 +70,17 @@ class EncryptedStore(EtcdClient):
                 _count(key, "Unknown", "to_storage", "unknown")
                 raise RpcError(Code.UNAVAILABLE, str(error)) from None
             _count(key, "OK", "to_storage", providers.name_of(value))
-        return await super().swap(key, value, expected, lease)
+        return super().swap(key, value, expected, lease)
 
-    def watch(self, key: bytes, range_end: bytes = b"", start_revision: int = 0) -> AsyncGenerator[WatchResponse, None]:
-        return self._readable(super().watch(key, range_end, start_revision))
-
-    async def _readable(self, source: AsyncGenerator[WatchResponse, None]) -> AsyncGenerator[WatchResponse, None]:
-        async with contextlib.aclosing(source):
-            async for response in source:
-                if not all(event.type == "DELETE" or self._is_plain(event.kv) for event in response.events):
-                    events = [
-                        event
-                        if event.type == "DELETE"
-                        else msgspec.structs.replace(event, kv=await self._opened_or_marked(event.kv))
-                        for event in response.events
-                    ]
-                    response = WatchResponse(events, response.revision)
-                yield response
+    async def watch(
+        self, key: bytes, range_end: bytes = b"", start_revision: int = 0
+    ) -> AsyncGenerator[list[KeyValue], None]:
+        async with contextlib.aclosing(super().watch(key, range_end, start_revision)) as changes:
+            async for kvs in changes:
+                for number, kv in enumerate(kvs):
+                    if not (self._is_plain(kv) or kv.is_deleted):
+                        kvs[number] = await self._opened_or_marked(kv)
+                yield kvs
 
     async def is_outdated(self, key: bytes) -> bool:
         """Whether an unchanged value must be written again: because it is not encrypted, is encrypted with an old key,

@@ -10,8 +10,9 @@ from typing import Any
 import orjson
 
 from apimachinery import Obj
-from apimachinery.protobuf.wire import LENGTH, number_field, varint
+from apimachinery.protobuf.wire import LENGTH, number_field
 from apimachinery.protobuf.wire import length_field as _block
+from component_base.varints import varint
 
 _METHODS = {"get": 2, "put": 3, "post": 4, "delete": 5, "options": 6, "head": 7, "patch": 8}
 

@@ -20,7 +20,7 @@ from apiserver.storage.watchers import Beat, WatchHub
 from component_base.clock import Clock
 from component_base.rpc import Code, RpcError
 from component_base.tasks import spawn
-from kubeclient.etcd3 import EtcdClient, KeyValue, WatchResponse, prefix_end
+from kubeclient.etcd3 import EtcdClient, KeyValue, prefix_end
 
 log = logging.getLogger(__name__)
 
@@ -174,8 +174,8 @@ class Feed:
                 self.ready.set()
                 watch = self._client.watch(b"\0", b"\0", start_revision=self.revision + 1)
                 try:
-                    async for response in watch:
-                        self._take(response)
+                    async for changes in watch:
+                        self._take(changes)
                 finally:
                     await watch.aclose()
             except RpcError as error:
@@ -257,10 +257,9 @@ class Feed:
                 return
             start = page.kvs[-1].key + b"\0"
 
-    def _take(self, response: WatchResponse) -> None:
+    def _take(self, changes: list[KeyValue]) -> None:
         now, received = self._clock.monotonic(), self.times.received
-        for event in response.events:
-            kv: KeyValue = event.kv
+        for kv in changes:
             key = kv.key.decode("utf-8", "replace")
             caches = self._route(key)
             self._taking = kv.mod_revision
@@ -269,9 +268,9 @@ class Feed:
             self._changed[prefix] = kv.mod_revision
             received[prefix] = received.get(prefix, 0) + 1
             for cache in caches:
-                value = None if event.type == "DELETE" else kv.value
+                value = None if kv.is_deleted else kv.value
                 cache.apply(key[len(cache.prefix) :], value, kv.mod_revision, kv.lease, now)
-        self._advance(response.events[-1].kv.mod_revision if response.events else response.revision)
+        self._advance(changes[-1].mod_revision)
 
     def _advance(self, revision: int) -> None:
         self.revision = max(self.revision, revision)

@@ -94,15 +94,15 @@ async def marks(client: EtcdClient, now: float) -> list[Mark]:
     seen, step = 0, 1
     if last >= start:
         try:
-            async with contextlib.aclosing(client.watch(LEASES, prefix_end(LEASES), start)) as responses:
-                async for response in responses:
-                    for event in response.events:
+            async with contextlib.aclosing(client.watch(LEASES, prefix_end(LEASES), start)) as watch:
+                async for changes in watch:
+                    for kv in changes:
                         seen += 1
-                        if seen % step == 0 and (mark := _mark(event.kv.value, event.kv.mod_revision)):
+                        if seen % step == 0 and (mark := _mark(kv.value, kv.mod_revision)):
                             found.append(mark)
                     if len(found) > 2 * MAXIMUM_MARKS:  # a long history, of which no more than this stays in memory
                         found, step = found[1::2], 2 * step
-                    if response.events and response.events[-1].kv.mod_revision >= last:
+                    if changes[-1].mod_revision >= last:
                         break
         except RpcError as error:
             if error.code is not Code.OUT_OF_RANGE:

@@ -115,3 +115,11 @@ class ServerCall(Http2Stream):
 
     def send(self, response: bytes) -> None:
         self._connection.send_response(self, response)
+
+    # rpc.Pushing
+
+    def push(self, response: bytes) -> bool:
+        if not (self.has_begun and self._connection.has_room(self, len(response))):
+            return False
+        self._connection.send_response(self, response)
+        return True

@@ -87,6 +87,12 @@ class RequestStream:
         if not self._call.ended:
             self._connection.send_message(self._call, request, at_once=True)
 
+    def cancel(self) -> None:
+        """The reader of the responses gets those that have arrived, then RpcError CANCELLED."""
+        if self._call.status is None:
+            self._connection.reset(self._call, CANCEL)
+            self._call.finish(Code.CANCELLED, "the client has cancelled the call")
+
     @property
     def is_blocked(self) -> bool:
         return bool(self._call.unsent) or self._connection.is_paused
@@ -275,7 +281,7 @@ class Http2Channel:
         timeout: float | None = None,
         metadata: Mapping[str, str] | None = None,
     ) -> Any:
-        """Returns the only response; `request` is an async iterator if the rpc takes a stream."""
+        """Returns the only response; `request` may be encoded already, and is an async iterator for a stream."""
         method = self._method(service, name)
         if method.takes_stream:
             async with contextlib.aclosing(self.stream(service, name, request, timeout, metadata)) as responses:
@@ -283,7 +289,8 @@ class Http2Channel:
         connection = self._connection
         if connection is None or not connection.is_usable:
             connection = await self._connect(timeout)
-        message, is_alone = request.SerializeToString(), not connection.waiting  # if not, they share a system call
+        message = request if isinstance(request, bytes) else request.SerializeToString()
+        is_alone = not connection.waiting  # if not, they share a system call
         if connection.takes_whole and not metadata and len(message) <= MOST_IN_WHOLE:
             # Only this end counts the time.
             call, whole = connection.open(len(method.block).to_bytes(2, "big") + method.block + message, WHOLE)

@@ -384,6 +384,17 @@ class Http2Connection(asyncio.Protocol):
         if at_once or self._out_bytes > _FLUSH_BYTES:
             self.flush()
 
+    def write_first(self, data: bytes) -> None:
+        """Sends whole frames without headers at once, and behind them what was queued."""
+        self._out.insert(0, data)
+        self._out_bytes += len(data)
+        self.flush()
+
+    def has_room(self, stream: Http2Stream, size: int) -> bool:
+        """Whether `send_message` would only queue a message of so many bytes, as one frame."""
+        most = min(self._max_frame, stream.window, self._window, _FLUSH_BYTES - self._out_bytes - _HEAD.size)
+        return size + 5 <= most and not stream.unsent and not self.is_paused
+
     def flush(self) -> None:
         if self._out and (pongs := self.pings.pongs):
             self.pings.pongs = b""

@@ -348,7 +348,8 @@ class ServerConnection(Http2Connection):
         )
         if call.is_whole and len(payload) <= MOST_IN_WHOLE:
             self.has_answered = True
-            self.write(frame(WHOLE, 0, call.id, payload), at_once=is_alone)
+            # The caller waits for it, and not for the events of its watches that wait here.
+            (self.write_first if is_alone else self.write)(frame(WHOLE, 0, call.id, payload))
         else:
             stream_id = call.id.to_bytes(4, "big")
             self.write(_RESPONSE_HEAD + stream_id + _RESPONSE)

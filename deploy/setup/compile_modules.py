@@ -31,7 +31,7 @@ from setuptools.command.build_ext import build_ext
 from component_base.compiled import FOLDER, MANIFEST, ROOT, checksum, prefer
 
 HOT = {
-    "component_base": ("deadlines", "distribution"),
+    "component_base": ("deadlines", "distribution", "varints"),
     "component_base/http2": ("calls", "channel", "connection", "headers", "host", "plain"),
     "etcd_raft/front/server": ("access",),
     "etcd_raft/member": ("node", "proposals", "reads", "replica"),

@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Final
 
+from component_base.varints import number, sized
 from etcd_raft.backup.bolt import DatabaseError, Items, Reader, Writer
 from etcd_raft.store.auth.accounts import Dump, Permission, Role, User
 from etcd_raft.store.lease.table import LeaseRow
@@ -22,7 +23,7 @@ from etcd_raft.store.machine import StoreMachine
 from etcd_raft.store.mvcc.dump import overwritten
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import KeyRecord
-from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone, number, sized
+from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone
 from etcd_raft.store.saved_state import SavedState
 from skiff_pb.etcd import lease_pb2, rpc_pb2
 

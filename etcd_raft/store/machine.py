@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from component_base import rpc
+from component_base.varints import number
 from etcd_raft.ports import AppliedEntry, EtcdError
 from etcd_raft.store import requests, saved_state
 from etcd_raft.store.auth import access
@@ -19,7 +20,6 @@ from etcd_raft.store.mvcc.record import Reply
 from etcd_raft.store.mvcc.shelving import Recent
 from etcd_raft.store.mvcc.swap import swap
 from etcd_raft.store.mvcc.watching import WatchTable
-from etcd_raft.store.mvcc.wire import number
 from etcd_raft.store.refusals import refused
 from etcd_raft.store.saved_state import SavedState
 from skiff_pb.etcd import rpc_pb2

@@ -181,6 +181,14 @@ class Direct(Nobody):
         self._tell(error)
 
 
+class Streaming(Nobody):
+    """An rpc.Pushing."""
+
+    def __init__(self, metadata: Mapping[str, str], push: Callable[[bytes], bool]) -> None:
+        super().__init__(metadata)
+        self.push = push
+
+
 class Line:
     """A client's connections to the members."""
 
@@ -261,7 +269,8 @@ class StreamLine:
         self._delay = delay
         self._requests: asyncio.Queue[Any] = asyncio.Queue()
         self._responses: asyncio.Queue[Any] = asyncio.Queue()
-        self._window = asyncio.Semaphore(self.WINDOW)
+        self._unread = 0
+        self._was_read = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
         self._life: Life | None = None
         life = host.life
@@ -280,7 +289,8 @@ class StreamLine:
     async def receive(self) -> Any:
         """Raises RpcError when the stream is broken and everything sent before has been received."""
         response = await self._responses.get()
-        self._window.release()
+        self._unread -= 1
+        self._was_read.set()
         if isinstance(response, RpcError):
             raise response
         return response
@@ -292,13 +302,24 @@ class StreamLine:
             self._task.cancel()
 
     async def _serve(self, life: Life, handler: Any, context: Nobody, response_type: Any) -> None:
-        try:
-            async for response in handler(self._incoming(), context):
-                await self._window.acquire()
-                if not life.is_alive:
-                    return
+        def send(response: Any) -> None:
+            if life.is_alive:
                 parsed = response_type.FromString(response) if isinstance(response, bytes) else response
                 self._stack.loop.call_later(self._delay, self._responses.put_nowait, parsed, context=NOWHERE)
+
+        def push(response: bytes) -> bool:
+            if has_room := self._unread < self.WINDOW:
+                self._unread += 1
+                self._stack.loop.call_soon(send, response)  # as on a real connection, it leaves in the next turn
+            return has_room
+
+        try:
+            async for response in handler(self._incoming(), Streaming(context.metadata, push)):
+                while self._unread >= self.WINDOW:
+                    self._was_read.clear()
+                    await self._was_read.wait()
+                self._unread += 1
+                send(response)
         except RpcError as problem:
             self._stack.loop.call_later(self._delay, self._responses.put_nowait, problem, context=NOWHERE)
 

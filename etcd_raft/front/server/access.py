@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Any, Final, TypeVar
 
 from component_base.rpc import CallContext, DirectCall
+from component_base.varints import number, varint
 from etcd_raft.ports import EtcdError, ReplicatedLog, precondition, unavailable
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import Caller
@@ -14,7 +15,6 @@ from etcd_raft.store.auth.credentials import Tokens
 from etcd_raft.store.auth.signed import SignedTokens
 from etcd_raft.store.machine import NOSPACE, StoreMachine
 from etcd_raft.store.mvcc.record import Reply
-from etcd_raft.store.mvcc.wire import number, varint
 from etcd_raft.store.refusals import refused
 from skiff_pb.etcd import rpc_pb2
 

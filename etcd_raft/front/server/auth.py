@@ -6,11 +6,11 @@ from typing import Any
 
 from component_base.rng import Rng
 from component_base.rpc import CallContext
+from component_base.varints import sized
 from etcd_raft.front.server.access import Access, unary
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import ROOT, Role
 from etcd_raft.store.auth.credentials import hash_password, is_password
-from etcd_raft.store.mvcc.wire import sized
 from etcd_raft.store.refusals import refused
 from skiff_pb.etcd import rpc_pb2
 

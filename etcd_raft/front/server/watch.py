@@ -10,14 +10,14 @@ from collections.abc import AsyncIterator, Iterator
 from typing import Any
 
 from component_base.clock import Clock
-from component_base.rpc import CallContext
+from component_base.rpc import CallContext, Pushing
 from component_base.tasks import spawn
+from component_base.varints import number, read_varint
 from etcd_raft.front.server.access import MESSAGE_OVERHEAD, Access, check_member
 from etcd_raft.ports import EtcdError, unavailable
 from etcd_raft.store.auth.accounts import READ
 from etcd_raft.store.mvcc.keyspace import range_bounds
 from etcd_raft.store.mvcc.watching import Watcher, all_current
-from etcd_raft.store.mvcc.wire import number, read_varint
 from skiff_pb.etcd import rpc_pb2
 
 _INVALID_ID = -1
@@ -62,7 +62,8 @@ class WatchService:
         """Ends a stream when its member has had no leader for a while, if the client has asked for that."""
         without = 0.0
         while without < _NO_LEADER_SECONDS:
-            await self._clock.sleep(1.0)
+            now = self._clock.monotonic()
+            await self._clock.sleep(round(now) + 1 - now)  # all streams look at the same moments, in one wake-up
             without = 0.0 if self.access.node.leader_id else without + 1.0
         stream.fail(unavailable("no leader"))
 
@@ -94,10 +95,16 @@ class _Stream:
         self._owes_progress = False
         self._wake = asyncio.Event()
         self._failure: EtcdError | None = None
+        self._push = context.push if isinstance(context, Pushing) else None
+        #: Whether `responses` has sent everything, and waits for `_wake`.
+        self._is_waiting = False
 
     # -- Called by the store
 
     def offer(self, watcher: Watcher, events: bytes, revision: int) -> bool:
+        is_idle = self._is_waiting and not self._wake.is_set()  # so these events overtake nothing
+        if is_idle and self._push is not None and self._push(self._head(watcher, revision) + events):
+            return True
         self._wake.set()
         if self._pending_bytes + len(events) > _PENDING_BYTES and self._pending_bytes:
             return False
@@ -226,7 +233,9 @@ class _Stream:
                 self._catch_up(next(iter(self._behind)))
                 await asyncio.sleep(0)
             elif not self._send_owed_progress():
+                self._is_waiting = True
                 await self._wake.wait()
+                self._is_waiting = False
         raise self._failure
 
     def _send_owed_progress(self) -> bool:
@@ -254,15 +263,18 @@ class _Stream:
         if not watcher.current:
             self._behind[watcher] = None
 
+    def _head(self, watcher: Watcher, revision: int) -> bytes:
+        """The beginning of a response with events. Its watch then needs no notice of progress."""
+        if watcher.watch_id in self._progress:
+            self._progress[watcher.watch_id] = False
+        return self._access.header(revision) + number(b"\x10", watcher.watch_id)
+
     def _encode(self, watcher: Watcher, pending: _Pending) -> Iterator[bytes]:
-        watch_id = watcher.watch_id
-        if watch_id in self._progress:
-            self._progress[watch_id] = False
         events = pending.parts[0] if len(pending.parts) == 1 else b"".join(pending.parts)
         self._pending_bytes -= len(events)
-        head = self._access.header(pending.revision) + number(b"\x10", watch_id)
+        head = self._head(watcher, pending.revision)
         limit = self._access.limits.max_request_bytes + MESSAGE_OVERHEAD
-        if len(events) < limit or watch_id not in self._fragments:
+        if len(events) < limit or watcher.watch_id not in self._fragments:
             yield head + events
             return
         cut = 0

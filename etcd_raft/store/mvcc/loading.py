@@ -4,11 +4,12 @@ import struct
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from component_base.varints import read_varint
 from etcd_raft.store.mvcc.dump import HEADER, LENGTH
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Chunk, KeyRecord
 from etcd_raft.store.mvcc.shelving import Recent
-from etcd_raft.store.mvcc.wire import FIELD_2, key_of_plain, kv_size, read_varint
+from etcd_raft.store.mvcc.wire import FIELD_2, key_of_plain, kv_size
 
 #: Format 3 has put requests as they were received, followed by create revision, mod revision and version of the key.
 _NUMBERS: Final = struct.Struct("<qqq")

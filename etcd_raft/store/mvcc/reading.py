@@ -6,9 +6,10 @@ from itertools import chain, islice
 from operator import attrgetter
 from typing import Any, Final, NamedTuple
 
+from component_base.varints import number
 from etcd_raft.store.mvcc.keyspace import Keyspace, in_range, range_bounds
 from etcd_raft.store.mvcc.record import KeyRecord
-from etcd_raft.store.mvcc.wire import decode_kv, encode_kv, number
+from etcd_raft.store.mvcc.wire import decode_kv, encode_kv
 from etcd_raft.store.refusals import refused
 from skiff_pb.etcd import rpc_pb2
 

@@ -6,10 +6,10 @@ Nearly all writes of a cluster have this form. Read by hand, one takes a fractio
 
 from typing import Final
 
+from component_base.varints import varint
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Reply
-from etcd_raft.store.mvcc.wire import varint
 
 #: The comparison begins so: its target is the revision of the last change; `result` is left out, which means "equal".
 _BY_MOD_REVISION: Final = b"\x10\x02\x1a"

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 from typing import Final, TypeVar
 
+from component_base.varints import number, sized
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc.keyspace import Keyspace, range_bounds
 from etcd_raft.store.mvcc.reading import check_revision, range_body
 from etcd_raft.store.mvcc.record import KeyRecord, Reply
-from etcd_raft.store.mvcc.wire import as_field_3, decode_kv, key_of_plain, number, revision_header, sized
+from etcd_raft.store.mvcc.wire import as_field_3, decode_kv, key_of_plain, revision_header
 from etcd_raft.store.refusals import refused
 from skiff_pb.etcd import rpc_pb2
 

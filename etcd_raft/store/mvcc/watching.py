@@ -9,9 +9,10 @@ same range share the encoded bytes of a batch.
 from collections.abc import Iterable, Iterator
 from typing import Protocol
 
+from component_base.varints import varint
 from etcd_raft.store.mvcc.keyspace import Keyspace, in_range
 from etcd_raft.store.mvcc.record import LENGTH, KeyRecord
-from etcd_raft.store.mvcc.wire import as_field_3, varint
+from etcd_raft.store.mvcc.wire import as_field_3
 
 
 class Batch:

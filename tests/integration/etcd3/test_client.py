@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 
 from component_base.rpc import Code, RpcError
-from kubeclient.etcd3 import EtcdClient, prefix_end
-from kubeclient.etcd3_watch import Event
+from kubeclient.etcd3 import EtcdClient, KeyValue, prefix_end
 from skiff_pb.etcd import rpc_pb2
 from tests.integration.etcd3.etcd_process import OURS, UPSTREAM, EtcdProcess, delete
 from tests.integration.ports import free_port
@@ -62,11 +61,11 @@ async def test_a_watch_starts_in_the_past_and_goes_on(client: EtcdClient) -> Non
     async with aclosing(client.watch(b"/w/", prefix_end(b"/w/"), first)) as responses:
         await client.put(b"/w/a", b"2")
         last = await delete(client, b"/w/a")
-        events: list[Event] = []
+        events: list[KeyValue] = []
         while len(events) < 3:
-            events += (await anext(responses)).events
-    assert [(e.type, e.kv.value) for e in events] == [("PUT", b"1"), ("PUT", b"2"), ("DELETE", b"")]
-    assert events[-1].kv.mod_revision == last
+            events += await anext(responses)
+    assert [(kv.is_deleted, kv.value) for kv in events] == [(False, b"1"), (False, b"2"), (True, b"")]
+    assert events[-1].mod_revision == last
 
 
 async def test_a_watch_of_compacted_history_is_refused(client: EtcdClient) -> None:
@@ -83,20 +82,20 @@ async def test_a_watch_of_compacted_history_is_refused(client: EtcdClient) -> No
         await client.range(b"/c", revision=first)
 
 
-async def test_many_watches_share_a_stream_and_events_larger_than_a_message_are_joined(client: EtcdClient) -> None:
+async def test_many_watches_share_a_connection_and_events_larger_than_a_message_are_joined(client: EtcdClient) -> None:
     start = await client.revision() + 1  # Without it, a watch that begins after a put would not see the put.
     watches = [client.watch(b"/m/%d" % number, start_revision=start) for number in range(20)]
     waiting = [asyncio.ensure_future(anext(watch)) for watch in watches]
     for number in range(20):
         await client.put(b"/m/%d" % number, b"v")
     seen = await asyncio.gather(*waiting)
-    assert [response.events[0].kv.key for response in seen] == [b"/m/%d" % number for number in range(20)]
+    assert [changes[0].key for changes in seen] == [b"/m/%d" % number for number in range(20)]
     together = rpc_pb2.TxnRequest()
     for number in range(4):
         together.success.add().request_put.MergeFrom(rpc_pb2.PutRequest(key=b"/big/%d" % number, value=bytes(300_000)))
     first = (await client._call(rpc_pb2.DESCRIPTOR.services_by_name["KV"], "Txn", together)).header.revision
     joined = await anext(client.watch(b"/big/", prefix_end(b"/big/"), first))
-    assert len(joined.events) == 4
+    assert len(joined) == 4
 
 
 async def test_a_swap_writes_only_over_what_it_expects(client: EtcdClient) -> None:
@@ -139,9 +138,46 @@ async def test_a_watch_goes_on_after_the_member_was_restarted(server: EtcdProces
     watch = client.watch(b"/r", start_revision=await client.revision() + 1)
     first = asyncio.ensure_future(anext(watch))
     await client.put(b"/r", b"1")
-    assert (await first).events[0].kv.value == b"1"
+    assert (await first)[0].value == b"1"
     server.stop()
     server.start()
     await serving(client)
     await client.put(b"/r", b"2")
-    assert (await asyncio.wait_for(anext(watch), 60)).events[0].kv.value == b"2"
+    assert (await asyncio.wait_for(anext(watch), 60))[0].value == b"2"
+
+
+async def test_a_watch_leaves_a_member_that_hangs_together_with_the_calls(server: EtcdProcess) -> None:
+    """The first endpoint passes bytes on to the store, until it hangs with its connection open."""
+    hangs = asyncio.Event()
+
+    async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        while data := await reader.read(65536):
+            if not hangs.is_set():
+                writer.write(data)
+        writer.close()
+
+    async def relay(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        back, on = await asyncio.open_connection("127.0.0.1", int(server.endpoint.rpartition(":")[2]))
+        await asyncio.gather(copy(reader, on), copy(back, writer), return_exceptions=True)
+
+    async with await asyncio.start_server(relay, "127.0.0.2") as first, EtcdClient([server.endpoint]) as other:
+        await serving(other)
+        endpoints = [f"127.0.0.2:{first.sockets[0].getsockname()[1]}", server.endpoint]
+        async with EtcdClient(endpoints, timeout=2.0) as client:
+            watch = client.watch(b"/h", start_revision=await other.put(b"/h", b"1"))
+            assert [kv.value for kv in await anext(watch)] == [b"1"]
+            hangs.set()
+            await other.put(b"/h", b"2")
+            with pytest.raises(RpcError, match="deadline"):
+                await client.get(b"/h")
+            assert [kv.value for kv in await asyncio.wait_for(anext(watch), 20)] == [b"2"]
+
+
+async def test_a_watch_ends_when_its_client_is_closed(client: EtcdClient) -> None:
+    watch = client.watch(b"/e", start_revision=await client.put(b"/e", b"1"))
+    await anext(watch)
+    waiting = asyncio.ensure_future(anext(watch))
+    await client.close()
+    for ended in waiting, anext(client.watch(b"/e")):
+        with pytest.raises(RpcError, match="closed"):
+            await asyncio.wait_for(ended, 20)

@@ -13,6 +13,7 @@ from apimachinery.errors import StatusError
 from apimachinery.protobuf import wire
 from apimachinery.resources import ResourceInfo
 from apimachinery.schema import types
+from component_base.varints import varint
 from kinds.resources import require
 
 PODS = require("v1", "pods")
@@ -170,7 +171,7 @@ def test_endless_nesting_is_refused() -> None:
 
 def test_varints() -> None:
     for value in (0, 1, 127, 128, 300, (1 << 63) - 1, -1, -(1 << 63)):
-        encoded = wire.varint(value)
+        encoded = varint(value)
         assert wire.signed(wire.read_varint(encoded, 0, len(encoded))[0]) == value
     with pytest.raises(wire.WireError):
         wire.read_varint(b"\xff" * 11, 0, 11)

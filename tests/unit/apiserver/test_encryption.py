@@ -238,7 +238,7 @@ async def test_a_value_whose_key_was_taken_away_is_written_anew(
     stored = [b""]
 
     async def get(_: EtcdClient, key: bytes, revision: int = 0) -> KeyValue:
-        return KeyValue(key, stored[0], 1, 1, 1, 0)
+        return KeyValue(key, stored[0], 1)
 
     monkeypatch.setattr(EtcdClient, "get", get)
     chosen = encryption(tmp_path / "file", file(secrets=[{"aesgcm": keys("one")}]), reloads=True)

@@ -29,7 +29,7 @@ class OneKey:
         return self.kept
 
     async def replace(self, key: str, value: bytes, expected: int) -> int:
-        self.kept = KeyValue(key.encode(), value, 1, expected + 1, expected + 1, 0)
+        self.kept = KeyValue(key.encode(), value, expected + 1)
         return expected + 1
 
 

@@ -137,7 +137,7 @@ class BusyStore:
     async def range(self, *bounds: bytes, revision: int, count_only: bool = False, limit: int = 0) -> Any:
         assert revision == 10
         self.cache.apply("a/x", None, 11, 0, 0.0)
-        kvs = [KeyValue(f"/registry/configmaps/a/{name}".encode(), value(name), 1, 1, 1, 0) for name in "xy"]
+        kvs = [KeyValue(f"/registry/configmaps/a/{name}".encode(), value(name), 1) for name in "xy"]
         return SimpleNamespace(kvs=kvs, more=False, count=2)
 
 
@@ -499,7 +499,7 @@ async def test_a_taken_name_is_that_of_the_stored_object(dry_run: bool) -> None:
     """The cache may not know yet that the object is being deleted."""
     body = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": {"name": "x", "namespace": "a"}}
     deleted = body | {"metadata": {"name": "x", "namespace": "a", "deletionTimestamp": "2026-01-01T00:00:00Z"}}
-    stored = KeyValue(b"/registry/configmaps/a/x", encoding.for_storage(deleted), 1, 2, 2, 0)
+    stored = KeyValue(b"/registry/configmaps/a/x", encoding.for_storage(deleted), 2)
 
     async def latest(key: str) -> KeyValue:
         return stored
@@ -528,7 +528,7 @@ async def test_who_changes_nothing_gets_the_newest_state() -> None:
     cache.load([("a/p", leaving(30), 1, 0)], 1, 0.0)
 
     async def latest(key: str) -> KeyValue:
-        return KeyValue(b"/registry/pods/a/p", leaving(5), 1, 2, 2, 0)
+        return KeyValue(b"/registry/pods/a/p", leaving(5), 2)
 
     async def fresh(_: ResourceCache) -> None:
         cache.apply("a/p", leaving(5), 2, 0, 0.0)

@@ -11,7 +11,7 @@ import orjson
 
 from apimachinery import timestamps
 from apiserver.storage import old_revisions
-from kubeclient.etcd3 import EtcdClient
+from kubeclient.etcd3 import EtcdClient, KeyValue
 
 WRITES = 100_000
 
@@ -29,8 +29,8 @@ class Store:
             events = []
             for revision in range(first, first + 1000):
                 value = orjson.dumps({"spec": {"renewTime": timestamps.format(10.0 * revision)}})
-                events.append(SimpleNamespace(kv=SimpleNamespace(value=value, mod_revision=revision)))
-            yield SimpleNamespace(events=events)
+                events.append(KeyValue(b"lease", value, revision))
+            yield events
 
 
 async def test_a_long_history_is_thinned_out_evenly_up_to_now() -> None:

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
+import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from component_base.varints import sized
 from etcd_raft.ports import EtcdError
 from etcd_raft.store.lease.table import LeaseTable
 from etcd_raft.store.mvcc import swap, transaction
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Reply
-from etcd_raft.store.mvcc.wire import sized
+from kubeclient.etcd3 import EtcdClient
 from skiff_pb.etcd import rpc_pb2
 
 KEYS = st.sampled_from([b"a", b"/registry/pods/default/web", b"k" * 110, b"k" * 111, b"k" * 130])
@@ -100,3 +104,14 @@ def test_every_other_transaction_goes_the_general_way() -> None:
     empty = written(b"", b"value", 5)
     for request in (other_key, options, more, less, put_elsewhere, ranged, empty, rpc_pb2.TxnRequest()):
         assert swap.read(b"T" + request.SerializeToString()) is None
+
+
+@pytest.mark.parametrize(
+    ("value", "revision", "lease"),
+    [(b"v", 0, 0), (bytes(20_000), 2**33, 2**62), (b"v", 128, -7)],
+    ids=["small", "large", "negative"],
+)
+async def test_our_client_writes_by_hand_what_protobuf_would(value: bytes, revision: int, lease: int) -> None:
+    client, key = AsyncMock(), b"k" * 200
+    await EtcdClient.swap(client, key, value, revision, lease)
+    assert client._call.call_args.args[2] == written(key, value, revision, lease, gets=False).SerializeToString()

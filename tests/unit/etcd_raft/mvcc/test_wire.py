@@ -7,7 +7,8 @@ from typing import Any
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from etcd_raft.store.mvcc.wire import decode_kv, encode_kv, number, plain_key, plain_value
+from component_base.varints import number
+from etcd_raft.store.mvcc.wire import decode_kv, encode_kv, plain_key, plain_value
 from skiff_pb.etcd import rpc_pb2
 
 #: Includes the largest numbers that fit into one, two and three bytes of a varint.

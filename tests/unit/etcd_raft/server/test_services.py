@@ -28,7 +28,8 @@ SERVICES = rpc_pb2.DESCRIPTOR.services_by_name
 
 
 class Connected:
-    def __init__(self, node: SingleNode, channel: Http2Channel, clock: ManualClock) -> None:
+    def __init__(self, node: SingleNode, host: Http2Host, channel: Http2Channel, clock: ManualClock) -> None:
+        self.host = host
         self.node = node
         self.channel = channel
         self.clock = clock
@@ -57,7 +58,7 @@ async def store() -> AsyncIterator[Connected]:
     port = host.add_listener("127.0.0.1:0")
     await host.start()
     channel = Http2Channel(f"127.0.0.1:{port}")
-    yield Connected(node, channel, clock)
+    yield Connected(node, host, channel, clock)
     await channel.close()
     await host.stop(0)
 
@@ -407,6 +408,34 @@ async def test_members_hash_alike(store: Connected) -> None:
     assert (before.hash, before.hash_revision) == (after.hash, 2)
     latest = await store.call("Maintenance", "HashKV", rpc_pb2.HashKVRequest())
     assert latest.hash != before.hash
+
+
+@pytest.mark.parametrize("count", [1, 40], ids=["a few bytes", "more than the connection queues"])
+async def test_no_event_leaves_in_the_turn_in_which_its_write_was_applied(store: Connected, count: int) -> None:
+    """A lone member applies a write before it is durable, and cuts off its clients if the disk then fails."""
+    queue: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    queue.put_nowait(create(key=b"k"))
+    responses = store.watch(queue)
+    assert (await anext(responses)).created
+    for _ in range(count):
+        await store.node.propose(requests.entry(rpc_pb2.PutRequest(key=b"k", value=bytes(9000))))  # it never waits
+    store.host.cut_off()
+    with pytest.raises(RpcError, match="lost"):
+        await anext(responses)
+
+
+async def test_events_keep_their_order_when_the_connection_has_no_room_for_some(store: Connected) -> None:
+    queue: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    queue.put_nowait(create(key=b"k"))
+    responses = store.watch(queue)
+    first = (await anext(responses)).header.revision + 1
+    sizes = [1, 200_000, 1, 1]
+    for size in sizes:
+        await store.node.propose(requests.entry(rpc_pb2.PutRequest(key=b"k", value=bytes(size))))
+    seen: list[int] = []
+    while len(seen) < len(sizes):
+        seen += [event.kv.mod_revision for event in (await anext(responses)).events]
+    assert seen == list(range(first, first + len(sizes)))
 
 
 async def nothing() -> AsyncIterator[Any]:

@@ -4,7 +4,7 @@ Of a hundred pods of one template, all specs are as valid as one, and their writ
 kept under a digest of the part of the object on which they depend, which costs a hundredth of computing them again.
 """
 
-from hashlib import blake2b
+from hashlib import sha256
 from typing import Any, Generic, TypeVar
 
 import orjson
@@ -47,8 +47,8 @@ def same(a: Any, b: Any) -> bool:
 
 
 def _digest(content: bytes) -> bytes:
-    """Short contents are used directly as the key."""
-    return content if len(content) <= SHORT else blake2b(content, digest_size=16).digest()
+    """Short contents are used directly as the key. Most processors have instructions for SHA-256."""
+    return content if len(content) <= SHORT else sha256(content).digest()
 
 
 def trimmed(data: bytes) -> bytes:

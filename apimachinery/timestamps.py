@@ -23,11 +23,11 @@ _FIRST, _LAST = -62_135_596_800, 253_402_300_799
 
 def format(now: float) -> str:
     """`2026-01-02T03:04:05Z`; cuts off fractions of a second, like Go's `Time`. Years are 1 to 9999."""
-    return _format(int(min(max(now, _FIRST), _LAST) // 1))
+    return _format(now // 1 if _FIRST < now < _LAST else min(max(now, _FIRST), _LAST))
 
 
 @lru_cache(maxsize=64)
-def _format(second: int) -> str:
+def _format(second: float) -> str:
     moment = _EPOCH + timedelta(seconds=second)
     return moment.strftime("%Y-%m-%dT%H:%M:%SZ") if moment.year >= 1000 else moment.isoformat()[:19] + "Z"
 

@@ -18,7 +18,7 @@ from apiserver.audit.record import NO_STATUS, AuditRecord, head_of
 from apiserver.ports import ANONYMOUS, AccessDecision, Receive, Scope, Send, User
 from apiserver.request.exchange import Exchange, Header
 from apiserver.request.head import JSON, PROTOBUF, uri_of
-from apiserver.server import ApiServer, is_long
+from apiserver.server import ApiServer
 from apiserver.verbs.core import attributes_of
 from component_base.rng import uuid4
 from component_base.rpc import RpcError
@@ -33,7 +33,7 @@ class AuditedExchange(Exchange):
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
         super().__init__(scope, receive, send)
         self.record: AuditRecord | None = None
-        self._whole = None  # makes every answer go through `send`, which sees its status
+        self.sink = None  # makes every answer go through `send`, which sees its status
 
         async def sending(message: MutableMapping[str, Any]) -> None:
             if message["type"] == "http.response.start":
@@ -54,7 +54,7 @@ class AuditedExchange(Exchange):
         if record.status is None:
             record.status = {"metadata": {}}
         record.status["code"] = code
-        if is_long(self.target) or record.user is None:
+        if self.target.is_long or record.user is None:
             record.write(STARTED)
 
     # -- Called by the base class during a request
@@ -182,6 +182,6 @@ def _finish(exchange: AuditedExchange) -> None:
         return
     if record.status is None:
         record.status = dict(NO_STATUS)
-        if is_long(exchange.target):
+        if exchange.target.is_long:
             record.write(STARTED)
     record.write(COMPLETE)

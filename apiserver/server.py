@@ -19,7 +19,7 @@ from apiserver.ports import AccessDecision, Authenticator, AuthorizationFailed, 
 from apiserver.request import body, queries
 from apiserver.request import metrics as request_metrics
 from apiserver.request.exchange import TEXT, Exchange
-from apiserver.request.head import RequestTarget, uri_of
+from apiserver.request.head import uri_of
 from apiserver.verbs import dispatch
 from apiserver.verbs.core import Core, attributes_of
 from component_base.deadlines import Deadlines
@@ -29,8 +29,6 @@ log = logging.getLogger(__name__)
 MASTERS = "system:masters"
 _READS = frozenset(("get", "list"))
 _WITH_BODY = frozenset(("create", "update", "patch", "delete", "deletecollection"))
-#: Streams and connections, which have no time limit.
-_LONG_SUBRESOURCES = frozenset(("proxy", "exec", "attach", "portforward", "log"))
 SLOW_SECONDS = 1.0
 BUSY_TEXT = b"Too many requests, please try again later.\n"
 #: Allowed without authentication, even if anonymous requests are turned off.
@@ -70,12 +68,16 @@ class ApiServer:
 
     async def answer(self, exchange: Exchange) -> None:
         started = self.core.clock.monotonic()
-        task = None if is_long(exchange.target) else asyncio.current_task()
+        task = None if exchange.target.is_long else asyncio.current_task()
         timer: asyncio.TimerHandle | None = None
         try:
             try:
                 if task is not None:
-                    timer = self._limit(task, exchange)
+                    seconds = queries.time_limit(exchange) if "timeout" in exchange.query else 0
+                    if 0 < seconds < self.limits.seconds:  # the client's own limit is shorter than the server's
+                        timer = asyncio.get_running_loop().call_later(seconds, self._stop_late, task)
+                    else:
+                        self._deadlines.begin(task)
                 await self._handle(exchange)
             finally:
                 if timer is not None:
@@ -101,72 +103,63 @@ class ApiServer:
             await self._fail(exchange, error)
         self._record(exchange, self.core.clock.monotonic() - started)
 
-    def _limit(self, task: asyncio.Task[Any], exchange: Exchange) -> asyncio.TimerHandle | None:
-        """A timer for clients whose own time limit is shorter than the server's. Raises StatusError 400."""
-        if "timeout" in exchange.query and 0 < (seconds := queries.time_limit(exchange)) < self.limits.seconds:
-            return asyncio.get_running_loop().call_later(seconds, self._stop_late, task)
-        self._deadlines.begin(task)
-        return None
-
     def _stop_late(self, task: asyncio.Task[Any]) -> None:
         self._late.add(task)
         task.cancel()
 
     async def _handle(self, exchange: Exchange) -> None:
         exchange.user = await self._who(exchange)
-        target = exchange.target
-        gate, in_flight = self.gate, self.in_flight
-        is_watch = target.verb == "watch"
-        if (is_watch and gate is None) or (not is_watch and target.subresource in _LONG_SUBRESOURCES):
-            await self._serve(exchange)
-            return
-        has_permission = target.verb in _WITH_BODY and exchange.sink is not None and exchange.sink.more_body
+        target, gate, in_flight, sink = exchange.target, self.gate, self.in_flight, exchange.sink
+
+        has_permission = sink is not None and sink.more_body and target.verb in _WITH_BODY and not target.is_long
         if has_permission:
             # A client that sends slowly takes no place that others need. It is only asked for what will be read.
             await self._permit(exchange)
             if not body.is_too_long(exchange):
-                await exchange.sink.gathered(body.MAX_BODY_BYTES)
-        is_write = target.verb not in _READS and target.is_resource
-        if gate is None:
+                await sink.gathered(body.MAX_BODY_BYTES)
+
+        # The request takes a place. A watch keeps it until its answer begins, and connections need none.
+        is_write, ticket = target.verb not in _READS and target.resource != "", None
+        if gate is not None and (target.verb == "watch" or not target.is_long):
+            flow = gate.flow(exchange)
+            ticket = gate.enter(flow, exchange)
+            if ticket.state == ticket.WAITING:
+                await gate.wait(flow, ticket)
+            if target.is_long:
+                exchange.on_begin = partial(gate.leave, flow, ticket)
+        elif not target.is_long:
             in_flight.admit(is_write, MASTERS in exchange.user.groups)
+        if not target.is_long:
             in_flight.enter(is_write, self.core.clock.monotonic())
-            try:
-                await self._serve(exchange, has_permission)
-            finally:
-                in_flight.leave(is_write)
-            return
-        flow = gate.flow(exchange)
-        ticket = gate.enter(flow, exchange)
-        if ticket.state == ticket.WAITING:
-            await gate.wait(flow, ticket)
-        if is_watch:
-            exchange.on_begin = partial(gate.leave, flow, ticket)
-        else:
-            in_flight.enter(is_write, ticket.begun)
+
         try:
-            await self._serve(exchange, has_permission)
+            if not has_permission:
+                await self._permit(exchange)
+            if self.elsewhere is not None and (answer := self.elsewhere(exchange)) is not None:
+                await answer(exchange)
+            elif target.resource:
+                await dispatch.dispatch(self.core, exchange)
+            else:
+                await self.shell(exchange)
         finally:
-            if not is_watch:
+            if not target.is_long:
                 in_flight.leave(is_write)
-            gate.leave(flow, ticket)
+            if gate is not None and ticket is not None:
+                gate.leave(flow, ticket)
 
     async def _permit(self, exchange: Exchange) -> None:
+        """Raises StatusError 403 if the user may not make the request."""
         target = exchange.target
-        if target.version and not target.resource:  # an empty segment: no rule can allow such a path
-            raise errors.path_not_found()
-        if target.path.rstrip("/") not in _ALWAYS_OPEN:
-            await self._may(exchange.user, exchange)
-
-    async def _serve(self, exchange: Exchange, has_permission: bool = False) -> None:
-        target = exchange.target
-        if not has_permission:
-            await self._permit(exchange)
-        if self.elsewhere is not None and (answer := self.elsewhere(exchange)) is not None:
-            await answer(exchange)
-        elif target.is_resource:
-            await dispatch.dispatch(self.core, exchange)
-        else:
-            await self.shell(exchange)
+        if not target.resource:
+            if target.version:  # an empty segment: no rule can allow such a path
+                raise errors.path_not_found()
+            if target.path.rstrip("/") in _ALWAYS_OPEN:
+                return
+        verdict, reason = await self._verdict(exchange.user, exchange)
+        if verdict is not AccessDecision.ALLOW:
+            remembered.verdicts.add("denied" if verdict is AccessDecision.DENY else "no-opinion")
+            raise forbidden(attributes_of(exchange.user, exchange), reason)
+        remembered.verdicts.add("allowed")
 
     async def _who(self, exchange: Exchange) -> User:
         """The user as whom the request is carried out, after impersonation."""
@@ -183,13 +176,6 @@ class ApiServer:
             raise errors.unauthorized()
         remembered.recognised(user.name)
         return user
-
-    async def _may(self, user: User, exchange: Exchange) -> None:
-        verdict, reason = await self._verdict(user, exchange)
-        if verdict is not AccessDecision.ALLOW:
-            remembered.verdicts.add("denied" if verdict is AccessDecision.DENY else "no-opinion")
-            raise forbidden(attributes_of(user, exchange), reason)
-        remembered.verdicts.add("allowed")
 
     async def _verdict(self, user: User, exchange: Exchange) -> tuple[AccessDecision, str]:
         if MASTERS in user.groups:
@@ -211,7 +197,7 @@ class ApiServer:
         request_metrics.record(exchange, seconds)
         if self.core.traffic.is_on:
             self.core.traffic.asked(exchange, seconds)
-        level = logging.INFO if seconds >= SLOW_SECONDS and not is_long(target) else logging.DEBUG
+        level = logging.INFO if seconds >= SLOW_SECONDS and not target.is_long else logging.DEBUG
         if exchange.status >= 500:
             level = logging.WARNING
         if log.isEnabledFor(level):
@@ -225,7 +211,3 @@ class ApiServer:
                 exchange.user.name,
                 exchange.headers.get("user-agent", "")[:60],
             )
-
-
-def is_long(target: RequestTarget) -> bool:
-    return target.verb == "watch" or target.subresource in _LONG_SUBRESOURCES

@@ -24,7 +24,8 @@ App = Callable[[Any, Any, Any], Awaitable[None]]
 _CLOSED: Message = {"type": "http.disconnect"}
 #: Status codes without a body and without Content-Length.
 _BARE = frozenset((204, 304))
-_CLOSING = b"connection: close\r\n"
+_CR, _LF = b"\r\n"
+_CLOSING = b"connection: close"
 
 
 class Cycle:
@@ -100,12 +101,13 @@ class Cycle:
     # ASGI
 
     async def receive(self) -> Message:
-        self._invite()
-        if not self.disconnected and not self.response_complete:
-            self._connection.flow.resume_reading()
-            if not self._has_news:
-                await self._news()
-            self._has_news = False
+        if self.more_body or not self._has_news:  # most bodies have come with their head
+            self._invite()
+            if not self.disconnected and not self.response_complete:
+                self._connection.flow.resume_reading()
+                if not self._has_news:
+                    await self._news()
+        self._has_news = False
         if self.disconnected or self.response_complete:
             return _CLOSED
         message = {"type": "http.request", "body": bytes(self.body), "more_body": self.more_body}
@@ -165,12 +167,12 @@ class Cycle:
         if self.disconnected:
             return
         self._settle()
-        lines = [STATUS_LINE[status], *self._connection.standing, *[b"%b: %b\r\n" % header for header in headers]]
+        lines = [*self._connection.state.standing(), *map(b": ".join, headers)]
         if status not in _BARE:
-            lines.append(b"content-length: %d\r\n" % len(body))
+            lines.append(b"content-length: %d" % len(body))
         if not self.keep_alive:
             lines.append(_CLOSING)
-        head = _joined(lines)
+        head = _head(status, lines)
         answer = head if self._is_head else head + body
         if self.keep_alive:
             self._connection.outbox.send(self._connection.transport, answer)
@@ -185,11 +187,11 @@ class Cycle:
 
     def _begin(self, status: int, headers: Sequence[Header]) -> None:
         self._settle()
-        lines = [STATUS_LINE[status], *self._connection.standing]
+        lines = [*self._connection.state.standing()]
         length: int | None = None
         says_close = False
         for name, value in headers:
-            lines.append(b"%b: %b\r\n" % (name, value))
+            lines.append(b"%b: %b" % (name, value))
             lower = name.lower()
             if lower == b"content-length":
                 length = int(value)
@@ -201,8 +203,8 @@ class Cycle:
             lines.append(_CLOSING)
         if length is None and not self._chunked and not self._is_head and status not in _BARE:
             self._chunked = True
-            lines.append(b"transfer-encoding: chunked\r\n")
-        self._head = _joined(lines)
+            lines.append(b"transfer-encoding: chunked")
+        self._head = _head(status, lines)
         self._left = 0 if self._chunked or self._is_head else length or 0
 
     def _settle(self) -> None:
@@ -240,7 +242,8 @@ class Cycle:
 
     def _complete(self) -> None:
         self.response_complete = True
-        self.wake()
+        if self._waiting is not None:
+            self.wake()
         if not self.keep_alive:
             if self.more_body:
                 self._connection.end()
@@ -249,9 +252,9 @@ class Cycle:
         self._connection.on_response_complete()
 
 
-def _joined(lines: list[bytes]) -> bytes:
-    """Joins the lines of the head. Raises RuntimeError if one of them contains a line break."""
-    head = b"".join(lines)
-    if not head.count(b"\n") == head.count(b"\r") == len(lines):
+def _head(status: int, lines: list[bytes]) -> bytes:
+    """The head of an answer. Raises RuntimeError if one of its lines contains a line break."""
+    text = b"".join(lines)
+    if _CR in text or _LF in text:
         raise RuntimeError("a header holds a line break")
-    return head + b"\r\n"
+    return b"%b%b\r\n\r\n" % (STATUS_LINE[status], b"\r\n".join(lines))

@@ -151,7 +151,7 @@ class HttpsServer(HttpServer):
         self._max_connections, self._reuse_port = max_connections, reuse_port
         self._state.leaving_chance = leaving_chance
         if security:
-            self._state.more = (b"strict-transport-security: %b\r\n" % security.encode(),)
+            self._state.more = (b"strict-transport-security: " + security.encode(),)
         self._certificate_file = Path(certificate_file)
         #: "" is for all other hosts.
         self._pairs = {**by_name, "": (self._certificate_file, Path(key_file))}

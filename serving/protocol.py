@@ -63,14 +63,13 @@ class ServiceState(ServerState):
         self._second = -1
         self._standing: tuple[bytes, ...] = ()
 
-    @property
     def standing(self) -> tuple[bytes, ...]:
         """The header lines of every answer: the date, and `more`."""
         second = int(self.clock.now())
         if second != self._second:
             self._second = second
             date = email.utils.formatdate(second, usegmt=True).encode()
-            self._standing = b"date: %b\r\n" % date, *self.more
+            self._standing = b"date: " + date, *self.more
         return self._standing
 
 
@@ -99,7 +98,7 @@ class ServiceProtocol(HttpToolsProtocol):
         _loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
         super().__init__(config, server_state, app_state, _loop)
-        self._state = server_state
+        self.state = server_state
         self.outbox = server_state.outbox
         self._extensions: dict[str, Any] = {}
         self._url = b""
@@ -268,9 +267,9 @@ class ServiceProtocol(HttpToolsProtocol):
         self._take(self._cycle(head, extensions, keep_alive, expects))
 
     def _cycle(self, head: Head, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool) -> Cycle:
-        self._state.leaving += self._state.leaving_chance
-        if self._state.leaving >= 1:
-            self._state.leaving, keep_alive = 0.0, False
+        self.state.leaving += self.state.leaving_chance
+        if self.state.leaving >= 1:
+            self.state.leaving, keep_alive = 0.0, False
         scope = head.scope.copy()
         scope["extensions"] = extensions
         cycle = Cycle(self, scope, keep_alive, expects_continue)
@@ -311,7 +310,7 @@ class ServiceProtocol(HttpToolsProtocol):
             log.warning("refusing a request: %d are under way already", self.limit_concurrency)
             app = service_unavailable
         self.outbox.unanswered += 1
-        self._state.cohorts.add(partial(self._begin, cycle, app), self.outbox.unanswered)
+        self.state.cohorts.add(partial(self._begin, cycle, app), self.outbox.unanswered)
 
     def _begin(self, cycle: Cycle, app: App, cohort: int) -> None:
         cycle.cohort = cohort
@@ -322,7 +321,7 @@ class ServiceProtocol(HttpToolsProtocol):
         """Called when the answer begins, or when there is none."""
         self.outbox.unanswered -= 1
         if cycle.cohort:
-            self._state.cohorts.answered(cycle.cohort)
+            self.state.cohorts.answered(cycle.cohort)
 
     def on_body(self, body: bytes) -> None:
         cycle = self.cycle
@@ -340,10 +339,6 @@ class ServiceProtocol(HttpToolsProtocol):
             cycle.more_body = False
             if not cycle.response_complete:
                 cycle.wake()
-
-    @property
-    def standing(self) -> tuple[bytes, ...]:
-        return self._state.standing
 
     def on_response_complete(self) -> None:
         if self._has_ended or self.transport.is_closing():
@@ -408,7 +403,7 @@ class ServiceProtocol(HttpToolsProtocol):
             reader.feed_data(bytes(self._untaken))
             self._untaken.clear()
         self.flow.resume_reading()
-        self._state.taken.add(writer)
+        self.state.taken.add(writer)
         return reader, writer
 
     def abandon(self) -> None:

@@ -138,7 +138,7 @@ class Door:
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         head = RequestHead.of(scope) if scope["type"] == "http" else None
-        if head is None or not head.target.is_resource:
+        if head is None or not head.target.resource:
             await self._app(scope, receive, send)
             return
         target = head.target

@@ -335,17 +335,19 @@ def _created(info: ResourceInfo, obj: dict[str, Any]) -> Fields:
 
 
 def _outline(obj: dict[str, Any]) -> dict[str, Any]:
-    outline = {name: _keys(value) if type(value) is dict else value for name, value in obj.items()}
-    metadata = obj.get("metadata") or {}
-    outline["metadata"] = {
-        name: _keys(value) if type(value) is dict else value for name, value in metadata.items() if name not in IDENTITY
-    }
+    """The object without what does not matter for its fields: its identity, and in maps of texts all but which
+    values are empty.
+    """
+    metadata = dict(obj.get("metadata") or ())
+    for name in IDENTITY.intersection(metadata):
+        del metadata[name]
+    outline = obj | {"metadata": None}
+    for part in outline, metadata:
+        for name, table in part.items():
+            if type(table) is dict and set(map(type, table.values())) == _TEXTS:
+                part[name] = {key: text and "x" for key, text in table.items()}
+    outline["metadata"] = metadata
     return outline
-
-
-def _keys(table: dict[str, Any]) -> dict[str, Any]:
-    """Reduces a map of texts to its keys and which values are empty; other maps are returned unchanged."""
-    return {key: text and "x" for key, text in table.items()} if set(map(type, table.values())) == _TEXTS else table
 
 
 def _create(info: ResourceInfo, new: dict[str, Any], manager: str, now: str, subresource: str) -> None:

@@ -147,8 +147,8 @@ class Chain(Admission):
             await self._run(half, request)
             request.again = False
 
-    async def validate(self, request: AdmissionRequest) -> None:
-        await self._run(self._for(request)[1], request)
+    def validate(self, request: AdmissionRequest) -> Coroutine[None, None, None]:
+        return self._run(self._for(request)[1], request)
 
     async def _run(self, half: _Half, request: AdmissionRequest) -> None:
         monotonic = self._monotonic

@@ -6,7 +6,7 @@ its own instead.
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -76,10 +76,10 @@ async def encoded(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
     return value, value
 
 
-async def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int = 0) -> T:
+def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int = 0) -> Awaitable[T]:
     """What `decide` returns for `info`, whose `convert` also asks webhooks. For `size`, see `aside`."""
     if info.custom is None or info.custom.convert is None:
-        return await aside(partial(decide, info), size)
+        return aside(partial(decide, info), size)
     loop = asyncio.get_running_loop()
 
     def waited(convert: "Convert", obj: Obj) -> Obj:
@@ -88,7 +88,7 @@ async def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size:
     known = {one.api_version: one.convert for one in info.custom.versions.values()}
     conversions = {version: partial(waited, convert) for version, convert in known.items() if convert is not None}
     able = replace(info, strategy=replace(info.strategy, conversions=conversions))
-    return await loop.run_in_executor(_threads(info.etcd_prefix), decide, able)
+    return loop.run_in_executor(_threads(info.etcd_prefix), decide, able)
 
 
 def lost(kind: "CustomKind", obj: Obj) -> bytes:

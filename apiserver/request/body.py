@@ -2,7 +2,7 @@
 
 import gzip
 import io
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
 from apimachinery import errors
@@ -63,7 +63,7 @@ def media_type(exchange: Exchange, default: str = JSON) -> str:
 
 def object_media_type(exchange: Exchange) -> str:
     """The media type of a body with an object. Raises StatusError 415."""
-    found = media_type(exchange)
+    found = exchange.request_head.media_type or JSON
     if found in ("text/yaml", "application/x-yaml"):
         return YAML
     if found not in (JSON, YAML, PROTOBUF):
@@ -71,6 +71,6 @@ def object_media_type(exchange: Exchange) -> str:
     return found
 
 
-async def decoded(decode: Callable[[], T], data: bytes) -> T:
+def decoded(decode: Callable[[], T], data: bytes) -> Awaitable[T]:
     """The result of `decode`, which runs on another thread for big bodies."""
-    return await aside(decode, len(data), ASIDE_BYTES if data[:1] in (b"{", b"k") else YAML_ASIDE_BYTES)
+    return aside(decode, len(data), ASIDE_BYTES if data[:1] in (b"{", b"k") else YAML_ASIDE_BYTES)

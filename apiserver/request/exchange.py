@@ -15,7 +15,7 @@ from apiserver.ports import ANONYMOUS, Receive, Scope, Send, User
 from apiserver.request.head import JSON, PLAIN, PROTOBUF, YAML, Representation, RequestHead, takes_gzip
 from component_base.rng import uuid4
 from component_base.turns import next_turn
-from serving.cohorts import AT_ONCE, NEXT_TURN, Turn
+from serving.cohorts import AT_ONCE, NEXT_TURN
 
 #: As upstream: compressing less than this costs more than it saves.
 COMPRESS_FROM_BYTES = 128 * 1024
@@ -61,7 +61,10 @@ class Exchange:
         self.emptied: Sequence[tuple[Any, Any]] = ()
         #: Called when the answer's head is sent: a watch is not counted as work any more from then on.
         self.on_begin: Callable[[], None] | None = None
-        self._whole = scope["extensions"].get("skiff.answer") if "extensions" in scope else None
+        #: The connection itself, for code that sends often and checks `is_paused`; None for answers in another form.
+        self.sink: Any = scope["extensions"].get("skiff.answer") if "extensions" in scope else None
+        #: Awaited between two steps, it lets other requests take the last one, too; see `serving.cohorts`.
+        self.turn = NEXT_TURN if self.sink is not None and self.sink.cohort else AT_ONCE
 
     def choose(self, watch: bool = False, tables: bool = True, listed: bool = False) -> Representation:
         """Chooses the representation of the answer. Raises StatusError 406."""
@@ -71,17 +74,7 @@ class Exchange:
     @property
     def is_paused(self) -> bool:
         """Whether the client reads so slowly that `send` would wait."""
-        return self._whole is not None and self._whole.is_paused
-
-    @property
-    def turn(self) -> Turn:
-        """Awaited between two steps, it lets other requests take the last one, too; see `serving.cohorts`."""
-        return NEXT_TURN if self._whole is not None and self._whole.cohort else AT_ONCE
-
-    @property
-    def sink(self) -> Any:
-        """The connection itself, for code that sends often and checks `is_paused`; None for answers in another form."""
-        return self._whole
+        return self.sink is not None and self.sink.is_paused
 
     @property
     def takes_gzip(self) -> bool:
@@ -104,7 +97,7 @@ class Exchange:
 
     def answer_through(self, send: Send, receive: Receive) -> None:
         """From here on, answers are sent in another form, such as messages, and not to the connection itself."""
-        self.send, self.receive, self._whole = send, receive, None
+        self.send, self.receive, self.sink = send, receive, None
 
     def standing_headers(self) -> list[Header]:
         """Headers that every answer has."""
@@ -133,10 +126,9 @@ class Exchange:
                 body = gzip.compress(body, 1)
             headers += COMPRESSED
         self.size = len(body)
-        whole = self._whole
-        if whole is not None and not whole.is_paused:
+        if self.sink is not None and not self.sink.is_paused:
             self.status, self.started = status, True
-            whole.respond(status, headers, body)
+            self.sink.respond(status, headers, body)
             return
         headers.append((b"content-length", b"%d" % len(body)))
         await self.begin(status, headers)
@@ -179,10 +171,9 @@ class Exchange:
 
     def push(self, data: bytes) -> bool:
         """Writes more of an answer at once. Returns False if only `send` can, which waits for the client."""
-        whole = self._whole
-        if whole is None or whole.is_paused:
+        if self.sink is None or self.sink.is_paused:
             return False
-        whole.stream(data)
+        self.sink.stream(data)
         return True
 
     async def begin(self, status: int, headers: Sequence[Header]) -> None:

@@ -146,10 +146,8 @@ class RequestTarget:
     name: str = ""
     #: What follows the subresource: the path behind `/proxy/`.
     rest: str = ""
-
-    @property
-    def is_resource(self) -> bool:
-        return bool(self.resource)
+    #: Whether it is a stream or a connection, which have no time limit.
+    is_long: bool = False
 
 
 def parse(method: str, path: str, query: dict[str, str]) -> RequestTarget:
@@ -181,6 +179,7 @@ def _resource(
         target.verb = "deletecollection"
     if target.verb in ("list", "watch") and not target.name:
         target.name = selected_name(query.get("fieldSelector", ""))
+    target.is_long = target.verb == "watch" or target.subresource in ("proxy", "exec", "attach", "portforward", "log")
     return target
 
 

@@ -7,7 +7,7 @@ resourceVersion is the key's revision, which is inserted into the bytes when the
 import re
 import sys
 from collections.abc import Callable, Mapping
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 import orjson
@@ -134,7 +134,7 @@ class Indexer:
             return Summary(sys.intern(about.namespace), about.name, labels, _NO_FIELDS, self._fields_of)
         view: Any = self._decoder.decode(data)
         fields = self._read(view)
-        metadata = msgspec.convert(view["metadata"], Metadata) if self._extra else cast(Metadata, view.metadata)
+        metadata = msgspec.convert(view["metadata"], Metadata) if self._extra else view.metadata
         labels = self._shared(metadata.labels) if metadata.labels else NO_LABELS
         return Summary(
             sys.intern(metadata.namespace), metadata.name, labels, self._shared(fields) if fields else fields

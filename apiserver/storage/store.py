@@ -91,7 +91,6 @@ ROOT = "/registry/"
 _FIRST = len(ROOT)
 #: Upstream's buckets, the same as for requests to the apiserver.
 SECONDS = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 1.25, 1.5, 2, 3, 4, 5, 6, 8, 10, 15, 20, 30, 45, 60)
-QUICK = SECONDS[0]
 _LABELS = ("operation", "group", "resource")
 
 
@@ -99,33 +98,17 @@ class StoreTimes:
     def __init__(self, clock: Clock) -> None:
         self.now = clock.monotonic
         #: By operation and by the common prefix of a resource's keys.
-        self._kept: dict[tuple[str, str], Distribution] = {}
-        self._errors: dict[tuple[str, str], int] = {}
+        self.kept: dict[tuple[str, str], Distribution] = {}
+        self.errors: dict[tuple[str, str], int] = {}
         #: Number of events, by the prefix of their keys.
         self.received: dict[str, int] = {}
         #: (operation, key): measures one call. Upstream's operations: get, list, create, update, delete.
         self.of = partial(Call, self)
 
-    def end(self, operation: str, key: str, seconds: float, failed: bool) -> None:
-        times = self._kept.get((operation, key[: key.find("/", _FIRST)]))  # true for most keys
-        if times is None:
-            about = (operation, prefix_of(key))
-            times = self._kept.get(about)
-            if times is None:
-                times = self._kept[about] = Distribution(SECONDS)
-        if seconds <= QUICK:
-            times.counts[0] += 1
-            times.sum += seconds
-        else:
-            times.observe(seconds)
-        if failed:
-            about = (operation, prefix_of(key))
-            self._errors[about] = self._errors.get(about, 0) + 1
-
     def totals(self) -> dict[str, int]:
         """How many calls of each operation there were, and under `events` how many changes the store has sent."""
         found = {"events": sum(self.received.values())}
-        for (operation, _), times in self._kept.items():
+        for (operation, _), times in self.kept.items():
             found[operation] = found.get(operation, 0) + sum(times.counts)
         return found
 
@@ -137,11 +120,11 @@ class StoreTimes:
             durations = Family("etcd_request_duration_seconds", "histogram", "How long the store took to answer")
             total = Family("etcd_requests_total", "counter", "Requests to the store")
             errors = Family("etcd_request_errors_total", "counter", "Requests that the store refused or did not answer")
-            for (operation, prefix), times in list(self._kept.items()):
+            for (operation, prefix), times in list(self.kept.items()):
                 labels = labelled(_LABELS, (operation, *(known.get(prefix) or ("", prefix.removeprefix(ROOT)))))
                 durations.add_distribution(labels, times)
                 total.add(labels, sum(times.counts))
-                if failures := self._errors.get((operation, prefix)):
+                if failures := self.errors.get((operation, prefix)):
                     errors.add(labels, failures)
             yield from (durations, total, errors)
             events = Family("apiserver_storage_events_received_total", "counter", "Changes that the store has told of")
@@ -166,9 +149,17 @@ class Call:
         """The time is counted from the object's creation."""
 
     def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind is not asyncio.CancelledError:
-            times = self._times
-            times.end(self._operation, self._key, times.now() - self._began, kind is not None)
+        if kind is asyncio.CancelledError:
+            return
+        times, key = self._times, self._key
+        about = self._operation, key[: key.find("/", _FIRST)]  # the prefix of most keys
+        if about not in times.kept:
+            about = self._operation, prefix_of(key)
+            if about not in times.kept:
+                times.kept[about] = Distribution(SECONDS)
+        times.kept[about].observe(times.now() - self._began)
+        if kind is not None:
+            times.errors[about] = times.errors.get(about, 0) + 1
 
 
 def prefix_of(key: str) -> str:

@@ -85,7 +85,7 @@ _NO_SELECTORS: dict[str, str] = {}
 
 def attributes_of(user: User, exchange: Exchange) -> Attributes:
     target = exchange.target
-    if not target.is_resource:
+    if not target.resource:
         return Attributes(user, target.verb, target.path)
     selectors = exchange.query if target.verb in _SELECTING else _NO_SELECTORS
     return Attributes(

@@ -1,5 +1,7 @@
 """Decodes a request's body to an object, and reports unknown fields as `fieldValidation` demands."""
 
+from functools import partial
+
 from apimachinery import Obj, decode, errors, fields
 from apimachinery.gvk import split_api_version
 from apimachinery.resources import ResourceInfo
@@ -16,7 +18,7 @@ async def read_object(exchange: Exchange, info: ResourceInfo) -> Obj:
     mode = field_validation(exchange)
     media = body.object_media_type(exchange)
     data = await body.read(exchange)
-    decoded = await body.decoded(lambda: decode.decode(info, data, media), data)
+    decoded = await body.decoded(partial(decode.decode, info, data, media), data)
     exchange.note_object(decoded.obj)
     obj = accept(exchange, info, decoded, mode)
     keep_owners_once(obj, exchange.warnings)
@@ -25,7 +27,8 @@ async def read_object(exchange: Exchange, info: ResourceInfo) -> Obj:
 
 def accept(exchange: Exchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
     """The object. Reports complaints about its fields as warnings or raises, depending on `mode`."""
-    complain(exchange, info, decoded.findings, mode)
+    if decoded.unknown or decoded.duplicates:
+        complain(exchange, info, decoded.findings, mode)
     exchange.emptied = decoded.emptied
     obj = decoded.obj
     if not isinstance(obj.get("metadata"), dict):

@@ -193,5 +193,8 @@ def _class(resources: Mapping[str, Any]) -> str:
 
 
 def _counted(table: Mapping[str, Any] | None) -> Amounts:
-    zero_free = amounts({name: table[name] for name in ("cpu", "memory") if name in table}) if table else {}
-    return {name: amount for name, amount in zero_free.items() if amount.value() > 0}
+    counted = {}
+    for name in "cpu", "memory":
+        if table and name in table and (amount := Quantity.parse(table[name])).value() > 0:
+            counted[name] = amount
+    return counted

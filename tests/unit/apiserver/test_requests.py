@@ -57,7 +57,7 @@ def test_paths_are_taken_apart(method: str, path: str, expected: tuple[str, ...]
 
 def test_plain_paths_are_no_resources() -> None:
     assert parse("GET", "/healthz", {}) == RequestTarget("/healthz", "get")
-    assert not parse("GET", "/apis/apps/v1", {}).is_resource
+    assert not parse("GET", "/apis/apps/v1", {}).resource
     assert parse("GET", "/api/v1/pods", {"watch": "true"}).verb == "watch"
     assert parse("GET", "/api/v1/pods", {"watch": "0"}).verb == "list"
     assert parse("GET", "/api/v1/nodes/n/proxy/metrics/cadvisor", {}).rest == "metrics/cadvisor"

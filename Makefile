@@ -22,7 +22,7 @@ export WORKERS LAB_NET
 PACKAGES := component_base apimachinery kinds kubeclient serving etcd_raft apiserver scheduler controller_manager kubelet cri_shim \
 	kube_proxy cluster_dns solo skiff
 
-.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-lab bench bench-controllers bench-cores bench-creates bench-idle bench-large bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
+.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-lab bench bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
 
 help:                 ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -118,6 +118,9 @@ bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 c
 
 bench-creates: compiled           ## ConfigMaps created through a running control plane, beside upstream's (UPSTREAM=folder of its programs)
 	$(PY) -m bench creates $(if $(UPSTREAM),--upstream $(UPSTREAM))
+
+bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, beside upstream's (UPSTREAM=folder; 2 minutes)
+	$(PY) -m bench pods $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-proxy: .venv/.ready         ## what a change costs a node with up to 10,000 Services, 3000 NetworkPolicies and 1000 Ingresses, and its requests beside nginx (as root)
 	$(PY) -m bench proxy

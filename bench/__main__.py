@@ -1,6 +1,6 @@
 """`python -m bench WHAT` measures and prints a table.
 
-WHAT is cluster, controllers, cores, creates, idle, large, proxy, sched or store.
+WHAT is cluster, controllers, cores, creates, idle, large, pods, proxy, sched or store.
 """
 
 import importlib

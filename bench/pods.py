@@ -1,0 +1,69 @@
+"""Measures a control plane that holds many pods: `python -m bench pods --upstream FOLDER`.
+
+15,000 pods of 4 KB are created over 16 connections, 30 for each of 500 nodes without kubelets. Then they are listed, all
+and by node, and the apiserver is restarted. Memory is that of all four services.
+"""
+
+import statistics
+import time
+from pathlib import Path
+
+import uvloop
+
+from bench import beside, lean_http
+from bench.applications import PODS
+from bench.creates import POD
+from bench.plane import NO_HEARTBEATS, Plane, started
+from bench.played import make_nodes
+
+NODES, COUNT = 500, 15_000
+ROWS = (
+    *("memory before, MB", "created in a second", "memory after, MB"),
+    *("list of all, ms", "pods of one node, ms", "restarted until all are listed, ms"),
+)
+
+
+async def create(plane: Plane) -> float:
+    async with lean_http.opened(plane.config, 16) as connections:
+        await make_nodes(connections, NODES)
+
+    def request(connection: lean_http.LeanConnection, number: int) -> bytes:
+        pod = {"metadata": {"name": f"p-{number}"}, "spec": {**POD, "nodeName": f"n{number % NODES}"}}
+        return connection.prepared("POST", PODS, pod)
+
+    return await lean_http.rate(plane.config, 16, COUNT, request)
+
+
+async def listed(plane: Plane, queries: list[str], count: int) -> float:
+    """The median in milliseconds. Each list must have `count` pods."""
+    times = []
+    async with lean_http.opened(plane.config, 1) as (connection,):
+        for query in queries:
+            began = time.monotonic()
+            body = await connection.exchange(connection.prepared("GET", f"/api/v1/pods{query}"))
+            times.append((time.monotonic() - began) * 1000)
+            assert body.count(b'"uid":') == count
+    return statistics.median(times)
+
+
+def measure(upstream: Path | None) -> list[float]:
+    with started(upstream, NO_HEARTBEATS, elects=True) as plane:
+        plane.start_scheduler()
+        time.sleep(5.0)  # services still load what they need
+        found = [sum(plane.memory().values()), uvloop.run(create(plane))]
+        time.sleep(5.0)  # those who watch catch up
+        found.append(sum(plane.memory().values()))
+        found.append(uvloop.run(listed(plane, [""] * 3, COUNT)))
+        of_nodes = [f"?fieldSelector=spec.nodeName%3Dn{node}" for node in range(NODES)]
+        found.append(uvloop.run(listed(plane, of_nodes, COUNT // NODES)))
+        plane.server.stop()
+        began = time.monotonic()
+        plane.start_apiserver()
+        return [*found, (time.monotonic() - began) * 1000 + uvloop.run(listed(plane, [""], COUNT))]
+
+
+def main() -> None:
+    sides = [beside.medians(side) for side in beside.measured(beside.options(__doc__, turns=1).parse_args(), measure)]
+    print(f"{'':36}{'ours':>10}{'upstream':>10}{'ratio':>8}")
+    for number, name in enumerate(ROWS):
+        print(f"{name:36}{''.join(f'{side[number]:10.1f}' for side in sides)}{beside.ratios(sides, number)}")

@@ -4,7 +4,7 @@
 or rules evaluated.
 """
 
-from collections.abc import Awaitable, Callable, Mapping, MutableMapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, MutableMapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 from math import inf
@@ -186,6 +186,12 @@ class Objects(Protocol):
     def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         """The objects of a namespace whose label has this value; found by an index."""
 
+    def pods_on(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Obj]:
+        """The pods of a node in a namespace ("" for all) that have one of `words` as a key or a text.
+
+        Found by an index; a pod is only decoded when it is its turn.
+        """
+
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
         """Reads the store itself, linearizable."""
 
@@ -221,14 +227,9 @@ class Objects(Protocol):
     async def delete(self, info: ResourceInfo, namespace: str, name: str) -> None:
         """Does nothing if the object is absent."""
 
-    def on_change(
-        self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None], field: str = ""
-    ) -> None:
+    def on_change(self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None]) -> None:
         """Calls `callback(old, new)` for every present object and then for every change, in order, on the event loop's
         thread.
-
-        `field` is a selectable field: changes of objects in which it was and is empty may be skipped, and `old` may be
-        None if it was empty.
         """
 
     async def synced(self, info: ResourceInfo) -> None:

@@ -1,7 +1,7 @@
 """Measures a control plane that holds many pods: `python -m bench pods --upstream FOLDER`.
 
-15,000 pods of 4 KB are created over 16 connections, 30 for each of 500 nodes without kubelets. Then they are listed, all
-and by node, and the apiserver is restarted. Memory is that of all four services.
+15,000 pods of 4 KB are created over 16 connections, 30 for each of 500 nodes without kubelets. Then they are listed,
+all and by node, and the apiserver is restarted. Memory is that of all four services.
 """
 
 import statistics

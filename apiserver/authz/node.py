@@ -3,13 +3,13 @@
 The NodeRestriction admission plugin checks the contents of what a kubelet writes.
 """
 
-from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterator, Sequence
 
 from apimachinery import Obj, selectors
 from apiserver.authz import references
 from apiserver.authz.references import Reference
 from apiserver.ports import AccessDecision, Attributes, Objects, User
+from component_base.troubles import Troubles
 from kinds import resources
 from kinds.rbac.rules import AccessRule
 
@@ -100,71 +100,55 @@ def selects(field_selector: str, field: str, value: str) -> bool:
     return any(one.field == field and one.operator in ("=", "==") and one.value == value for one in parsed.requirements)
 
 
-_SINGLE = {
-    ("storage.k8s.io", "volumeattachments"): ("spec", "nodeName"),
-    ("resource.k8s.io", "resourceslices"): ("spec", "nodeName"),
-    ("certificates.k8s.io", "podcertificaterequests"): ("spec", "nodeName"),
+#: Kinds whose objects name their node in `spec.nodeName`, with their groups.
+_OF_ONE_NODE = {
+    "volumeattachments": "storage.k8s.io",
+    "resourceslices": "resource.k8s.io",
+    "podcertificaterequests": "certificates.k8s.io",
 }
+_CLAIMS = "persistentvolumeclaims"
 
 
 class NodeGraph:
-    """Counts for each object, node by node, the pods that refer to it.
+    """Which objects a node needs for its pods; volumes and their secrets are found through the claims.
 
-    `related` takes constant time for objects that pods name; volumes and their secrets are found through the claims.
+    It looks at the node's pods when it is asked. Following all pods instead would decode each of them at every start,
+    and twice at every change of its status.
     """
 
     def __init__(self, objects: Objects) -> None:
-        self._nodes: dict[Reference, Counter[str]] = {}
+        self._objects = objects
+        self._troubles = Troubles("find what pods need")
         self._claim_of_volume: dict[str, tuple[str, str]] = {}
         self._secrets_of_volume: dict[str, set[tuple[str, str]]] = {}
         self._volumes_of_secret: dict[tuple[str, str], set[str]] = {}
-        objects.on_change(resources.require("v1", "pods"), self._pod_changed, "spec.nodeName")
         objects.on_change(resources.require("v1", "persistentvolumes"), self._volume_changed)
-        for group, plural in _SINGLE:
-            for version in ("v1", "v1beta1"):
-                info = resources.find(group, version, plural)
-                if info is not None:
-                    objects.on_change(info, self._single_changed(group, plural))
-                    break
 
     def related(self, node: str, kind: str, namespace: str, name: str) -> bool:
-        if self._counted(node, kind, namespace, name):
-            return True
+        if kind in _OF_ONE_NODE:
+            info = resources.require(f"{_OF_ONE_NODE[kind]}/v1", kind)
+            found = self._objects.get(info, namespace, name) if info.namespaced == bool(namespace) else None
+            return found is not None and (found.get("spec") or {}).get("nodeName") == node
         if kind == "persistentvolumes":
             claim = self._claim_of_volume.get(name)
-            return claim is not None and self._counted(node, "persistentvolumeclaims", *claim)
-        if kind == "secrets":
-            volumes = self._volumes_of_secret.get((namespace, name), ())
-            return any(self.related(node, "persistentvolumes", "", volume) for volume in volumes)
+            return claim is not None and self.related(node, _CLAIMS, *claim)
+        # A pod does not spell out the names of the claims that are made for it.
+        words = (name, "ephemeral") if kind == _CLAIMS else (name,)
+        if namespace and (kind, namespace, name) in self._needs(node, namespace, words):
+            return True
+        if kind == "secrets" and (volumes := self._volumes_of_secret.get((namespace, name))):
+            claims = {(_CLAIMS, *self._claim_of_volume[volume]) for volume in volumes}
+            return not claims.isdisjoint(self._needs(node, "", ("persistentVolumeClaim", "ephemeral")))
         return False
 
-    def _counted(self, node: str, kind: str, namespace: str, name: str) -> bool:
-        return node in self._nodes.get((kind, namespace, name), ())
-
-    def _pod_changed(self, old: Obj | None, new: Obj | None) -> None:
-        if old is not None and new is not None and _needs(old) == _needs(new):
-            return  # most changes are status reports of the kubelet, which change no reference
-        before, node_before = _pod_references(old)
-        after, node_after = _pod_references(new)
-        if node_before == node_after and before == after:
-            return
-        self._remove(before, node_before)
-        self._add(after, node_after)
-
-    def _add(self, found: Iterable[Reference], node: str) -> None:
-        for reference in found:
-            self._nodes.setdefault(reference, Counter())[node] += 1
-
-    def _remove(self, found: Iterable[Reference], node: str) -> None:
-        for reference in found:
-            counts = self._nodes.get(reference)
-            if counts is None:
-                continue
-            counts[node] -= 1
-            if counts[node] <= 0:
-                del counts[node]
-            if not counts:
-                del self._nodes[reference]
+    def _needs(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Reference]:
+        """The pods that `Objects.pods_on` finds, and what they refer to."""
+        for pod in self._objects.pods_on(node, namespace, words):
+            metadata, found = pod["metadata"], set()
+            yield "pods", metadata["namespace"], metadata["name"]
+            with self._troubles.of(f"{metadata['namespace']}/{metadata['name']}"):  # another program may have stored it
+                found = references.of_pod(pod)
+            yield from found
 
     def _volume_changed(self, old: Obj | None, new: Obj | None) -> None:
         present = new or old
@@ -184,31 +168,3 @@ class NodeGraph:
             self._secrets_of_volume[name] = secrets
             for secret in secrets:
                 self._volumes_of_secret.setdefault(secret, set()).add(name)
-
-    def _single_changed(self, group: str, plural: str) -> Callable[[Obj | None, Obj | None], None]:
-        outer, inner = _SINGLE[group, plural]
-
-        def changed(old: Obj | None, new: Obj | None) -> None:
-            for obj, change in ((old, self._remove), (new, self._add)):
-                node = ((obj or {}).get(outer) or {}).get(inner)
-                if obj is not None and node:
-                    metadata = obj["metadata"]
-                    change([(plural, metadata.get("namespace", ""), metadata["name"])], node)
-
-        return changed
-
-
-def _needs(pod: Obj) -> tuple[object, ...]:
-    """All fields that contain references."""
-    status = pod.get("status") or {}
-    claims = status.get("resourceClaimStatuses"), status.get("extendedResourceClaimStatus")
-    return pod.get("spec"), claims, references.MIRROR in (pod["metadata"].get("annotations") or {})
-
-
-def _pod_references(pod: Obj | None) -> tuple[set[Reference], str]:
-    """The pod's references, with the pod itself, and its node. Empty before the pod has a node."""
-    node = ((pod or {}).get("spec") or {}).get("nodeName") or ""
-    if pod is None or not node:
-        return set(), ""
-    metadata = pod["metadata"]
-    return references.of_pod(pod) | {("pods", metadata["namespace"], metadata["name"])}, node

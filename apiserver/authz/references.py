@@ -67,9 +67,9 @@ def of_container(container: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
         yield "secrets", (source.get("secretRef") or {}).get("name") or ""
         yield "configmaps", (source.get("configMapRef") or {}).get("name") or ""
     for variable in container.get("env") or ():
-        source = variable.get("valueFrom") or {}
-        yield "secrets", (source.get("secretKeyRef") or {}).get("name") or ""
-        yield "configmaps", (source.get("configMapKeyRef") or {}).get("name") or ""
+        if source := variable.get("valueFrom"):
+            yield "secrets", (source.get("secretKeyRef") or {}).get("name") or ""
+            yield "configmaps", (source.get("configMapKeyRef") or {}).get("name") or ""
 
 
 def _of_volume(pod_name: str, volume: Mapping[str, Any]) -> Iterator[tuple[str, str]]:

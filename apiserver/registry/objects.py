@@ -1,6 +1,6 @@
 """Implements `apiserver.ports.Objects` with the caches and the writer."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import orjson
@@ -17,6 +17,7 @@ from apiserver.storage.feed import Feed
 from apiserver.storage.store import refusals
 from component_base.clock import Clock
 from component_base.troubles import Troubles
+from kinds.resources import require
 
 #: The field manager of everything that the apiserver writes on its own behalf.
 MANAGER = "kube-apiserver"
@@ -41,6 +42,13 @@ class StoredObjects(Objects):
     def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         found = self._feed.cache(info).hinted(namespace, "", ("label", label, value))
         return [entry.shared() for entry in found if entry.labels.get(label) == value]
+
+    def pods_on(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Obj]:
+        cache, texts = self._feed.cache(require("v1", "pods")), [orjson.dumps(word) for word in words]
+        for key in cache.lookup("field", "spec.nodeName").keys(node):
+            entry = cache.entries[key]
+            if namespace in ("", entry.namespace) and any(text in entry.data for text in texts):
+                yield entry.peek()
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
         with refusals():
@@ -87,11 +95,9 @@ class StoredObjects(Objects):
         with tolerate(404), refusals():
             await self._writer.delete(info, namespace, name, deletion.Options(grace=0), Write(admit=False))
 
-    def on_change(
-        self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None], field: str = ""
-    ) -> None:
-        """Objects decoded for listeners are not kept in the cache, since some listeners follow all pods of a cluster.
-        An object that `callback` cannot take, as an earlier version may have stored it, is left out.
+    def on_change(self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None]) -> None:
+        """Objects decoded for listeners are not kept in the cache, since there may be thousands. An object that
+        `callback` cannot take, as an earlier version may have stored it, is left out.
         """
         cache, troubles = self._feed.cache(info), Troubles(f"follow {info.group_resource}")
         for entry in list(cache.entries.values()):
@@ -99,12 +105,7 @@ class StoredObjects(Objects):
                 callback(None, entry.peek())
 
         def hear(change: Change) -> None:
-            if field and not (change.entry.field(field) or (change.previous and change.previous.field(field))):
-                return
-            previous = change.previous
-            if previous is not None and field and not previous.field(field):
-                previous = None  # saves decoding every pod that gets its node
-            old = previous.peek() if previous is not None else None
+            old = change.previous.peek() if change.previous is not None else None
             with troubles.of(change.entry.key):
                 callback(old, None if change.type == DELETED else change.entry.peek())
 

@@ -127,7 +127,8 @@ Item = tuple[str, bytes, int, int]
 Listener = Callable[[Change], None]
 #: ("label" or "field", its name, its value): an exact value that a selector demands.
 Hint = tuple[str, str, str]
-#: At most this many labels and fields of a resource have an index; selectors on others are checked against every entry.
+#: A resource with so many indexes gets none for a further label; selectors on it are checked against every entry.
+#: Fields always get one: a kind has few of them, and every kubelet asks by one.
 MAXIMUM_LOOKUPS = 16
 
 
@@ -438,14 +439,17 @@ class ResourceCache:
             one = self.get(namespace, value)
             return iter([one] if one is not None and one.key > after else [])
         self.check_readable()
-        lookup = self._lookups.get((kind, name))
-        if lookup is None:
-            if len(self._lookups) >= MAXIMUM_LOOKUPS:
-                return self.within(namespace, after)
-            lookup = self._lookups[kind, name] = Lookup(kind, name, self.entries.values())
+        if kind == "label" and (kind, name) not in self._lookups and len(self._lookups) >= MAXIMUM_LOOKUPS:
+            return self.within(namespace, after)
         prefix = f"{namespace}/" if namespace else ""
-        keys = sorted(key for key in lookup.keys(value) if key.startswith(prefix) and key > after)
-        return (self.entries[key] for key in keys)
+        keys = sorted([key for key in self.lookup(kind, name).keys(value) if key.startswith(prefix) and key > after])
+        return map(self.entries.__getitem__, keys)
+
+    def lookup(self, kind: str, name: str) -> Lookup:
+        """The index of a label or a field; the first call makes it."""
+        if (kind, name) not in self._lookups:
+            self._lookups[kind, name] = Lookup(kind, name, self.entries.values())
+        return self._lookups[kind, name]
 
     def since(self, revision: int) -> list[Change] | None:
         """Changes after `revision`, oldest first; None if some of them were dropped."""

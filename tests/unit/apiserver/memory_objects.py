@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import copy
+import json
 import uuid
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 from apimachinery import Obj, errors, timestamps
 from apimachinery.resources import ResourceInfo
 from apiserver.ports import Objects
 from component_base.clock import Clock
-from kinds.resources import find
+from kinds.resources import find, require
 from tests.manual_clock import ManualClock
 
 Callback = Callable[[Obj | None, Obj | None], None]
@@ -60,6 +61,11 @@ class MemoryObjects(Objects):
         found = self.list(info, namespace)
         return [obj for obj in found if (obj["metadata"].get("labels") or {}).get(label) == value]
 
+    def pods_on(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Obj]:
+        for pod in self.list(require("v1", "pods"), namespace):
+            if (pod.get("spec") or {}).get("nodeName") == node and any(json.dumps(w) in json.dumps(pod) for w in words):
+                yield pod
+
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
         return self._of(info).get((namespace, name))
 
@@ -98,7 +104,7 @@ class MemoryObjects(Objects):
             for callback in self._callbacks.get(self._key(info), ()):
                 callback(old, None)
 
-    def on_change(self, info: ResourceInfo, callback: Callback, field: str = "") -> None:
+    def on_change(self, info: ResourceInfo, callback: Callback) -> None:
         for obj in self._of(info).values():
             callback(None, obj)
         self._callbacks.setdefault(self._key(info), []).append(callback)

@@ -394,21 +394,6 @@ def test_the_collector_has_nothing_to_look_at() -> None:
     assert tracked == []
 
 
-def test_who_asks_for_a_field_does_not_hear_of_objects_without_it() -> None:
-    unused: Any = None
-    feed, pods = Feed(unused, ManualClock()), require("v1", "pods")
-    heard: list[tuple[dict[str, Any] | None, dict[str, Any] | None]] = []
-    StoredObjects(feed, unused, unused).on_change(
-        pods, lambda old, new: heard.append((old and old["spec"], new and new["spec"])), "spec.nodeName"
-    )
-    cache = feed.cache(pods)
-    cache.load([], 1, 0.0)
-    for revision, spec in enumerate(({}, {"nodeName": "n"}, {}, {}), 2):
-        pod = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "p", "namespace": "a"}, "spec": spec}
-        cache.apply("a/p", encoding.for_storage(pod), revision, 0, 0.0)
-    assert heard == [(None, {"nodeName": "n"}), ({"nodeName": "n"}, {})]
-
-
 @pytest.mark.odd_objects
 def test_an_object_that_a_part_of_the_server_cannot_take_stops_no_other() -> None:
     unused: Any = None

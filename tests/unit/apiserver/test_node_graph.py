@@ -1,0 +1,116 @@
+"""What a node may read because of its pods, on the real cache: only pods that mention a name are decoded."""
+
+from __future__ import annotations
+
+from itertools import count
+from typing import Any
+
+import pytest
+
+from apimachinery import Obj
+from apiserver.authz.node import NodeGraph
+from apiserver.encryption.store import UNREADABLE
+from apiserver.registry.objects import StoredObjects
+from apiserver.storage import encoding
+from apiserver.storage.cache import MAXIMUM_LOOKUPS, CacheEntry
+from apiserver.storage.feed import Feed
+from kinds.resources import require
+from tests.manual_clock import ManualClock
+
+PODS = require("v1", "pods")
+VOLUMES = [
+    {"name": "tls", "secret": {"secretName": "key"}},
+    {"name": "data", "persistentVolumeClaim": {"claimName": "kept"}},
+]
+
+
+class Cluster:
+    def __init__(self) -> None:
+        unused: Any = None
+        self.feed, self._revisions = Feed(unused, ManualClock()), count(2)
+        self.related = NodeGraph(StoredObjects(self.feed, unused, unused)).related
+
+    def put(self, plural: str, key: str, spec: Obj | bytes | None, version: str = "v1") -> None:
+        info, (namespace, _, name) = require(version, plural), key.rpartition("/")
+        cache = self.feed.cache(info)
+        if not cache.loaded:
+            cache.load([], 1, 0.0)
+        if isinstance(spec, dict):
+            metadata = {"name": name, "namespace": namespace}
+            spec = encoding.for_storage({"kind": info.kind, "apiVersion": version, "metadata": metadata, "spec": spec})
+        cache.apply(key, spec, next(self._revisions), 0, 0.0)
+
+
+@pytest.fixture
+def cluster() -> Cluster:
+    made = Cluster()
+    made.put("pods", "a/web", {"nodeName": "n1", "volumes": VOLUMES})
+    made.put(
+        "pods", "b/job", {"nodeName": "n1", "volumes": [{"name": "tmp", "ephemeral": {"volumeClaimTemplate": {}}}]}
+    )
+    made.put("pods", "a/other", {"nodeName": "n2", "serviceAccountName": "robot"})
+    for volume, namespace, claim in ("pv1", "a", "kept"), ("pv2", "b", "job-tmp"):
+        secret = {"nodeStageSecretRef": {"namespace": "storage", "name": f"of-{volume}"}}
+        made.put("persistentvolumes", volume, {"claimRef": {"namespace": namespace, "name": claim}, "csi": secret})
+    made.put("volumeattachments", "attached", {"nodeName": "n1"}, "storage.k8s.io/v1")
+    return made
+
+
+@pytest.mark.parametrize(
+    ("kind", "namespace", "name", "nodes"),
+    [
+        ("pods", "a", "web", ["n1"]),
+        ("secrets", "a", "key", ["n1"]),
+        ("serviceaccounts", "a", "robot", ["n2"]),
+        ("persistentvolumeclaims", "a", "kept", ["n1"]),
+        ("persistentvolumeclaims", "b", "job-tmp", ["n1"]),
+        ("persistentvolumes", "", "pv2", ["n1"]),
+        ("secrets", "storage", "of-pv1", ["n1"]),
+        ("secrets", "storage", "of-pv2", ["n1"]),
+        ("volumeattachments", "", "attached", ["n1"]),
+        # The pod has these words, but not as the name of such an object in this namespace.
+        ("secrets", "a", "tls", []),
+        ("configmaps", "a", "key", []),
+        ("secrets", "b", "key", []),
+        ("secrets", "", "key", []),
+        ("pods", "a", "key", []),
+        ("persistentvolumeclaims", "b", "ephemeral", []),
+        ("volumeattachments", "a", "attached", []),
+    ],
+)
+def test_which_nodes_need_an_object(cluster: Cluster, kind: str, namespace: str, name: str, nodes: list[str]) -> None:
+    assert [node for node in ("n1", "n2", "n3") if cluster.related(node, kind, namespace, name)] == nodes
+
+
+def test_the_right_comes_with_the_binding_and_goes_with_the_last_pod(cluster: Cluster) -> None:
+    cluster.put("pods", "a/second", {"volumes": VOLUMES})
+    cluster.put("pods", "a/web", None)
+    assert not cluster.related("n1", "secrets", "a", "key")
+    cluster.put("pods", "a/second", {"nodeName": "n1", "volumes": VOLUMES})
+    assert cluster.related("n1", "secrets", "a", "key")
+    cluster.put("pods", "a/second", None)
+    assert not cluster.related("n1", "secrets", "storage", "of-pv1")
+
+
+def test_pods_are_decoded_only_for_a_question_about_them(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    decoded, peek = list[str](), CacheEntry.peek
+    monkeypatch.setattr(CacheEntry, "peek", lambda entry: decoded.append(entry.name) or peek(entry))  # type: ignore[func-returns-value]
+    for number in range(50):
+        cluster.put("pods", f"a/p{number}", {"nodeName": "n1"})
+    assert cluster.related("n1", "secrets", "a", "key")
+    assert decoded == ["web"]
+
+
+@pytest.mark.odd_objects
+@pytest.mark.parametrize("odd", [{"nodeName": "n1", "volumes": ["key", "absent"]}, UNREADABLE + b"no key"])
+def test_a_pod_that_cannot_be_read_takes_no_rights_from_its_node(cluster: Cluster, odd: Obj | bytes) -> None:
+    cluster.put("pods", "a/odd", odd)
+    assert cluster.related("n1", "secrets", "a", "key")
+    assert not cluster.related("n1", "secrets", "a", "absent")
+
+
+def test_indexes_of_labels_do_not_crowd_out_that_of_nodes(cluster: Cluster) -> None:
+    cache = cluster.feed.cache(PODS)
+    for number in range(MAXIMUM_LOOKUPS):
+        cache.hinted("", "", ("label", f"label-{number}", "x"))
+    assert [one.name for one in cache.hinted("", "", ("field", "spec.nodeName", "n2"))] == ["other"]

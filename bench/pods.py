@@ -6,7 +6,9 @@ all and by node, and the apiserver is restarted. Memory is that of all four serv
 
 import statistics
 import time
+from contextlib import suppress
 from pathlib import Path
+from typing import cast
 
 import uvloop
 
@@ -15,6 +17,7 @@ from bench.applications import PODS
 from bench.creates import POD
 from bench.plane import NO_HEARTBEATS, Plane, started
 from bench.played import make_nodes
+from tests.integration.cluster_parts import START_SECONDS, launch
 
 NODES, COUNT = 500, 15_000
 ROWS = (
@@ -58,8 +61,13 @@ def measure(upstream: Path | None) -> list[float]:
         found.append(uvloop.run(listed(plane, of_nodes, COUNT // NODES)))
         plane.server.stop()
         began = time.monotonic()
-        plane.start_apiserver()
-        return [*found, (time.monotonic() - began) * 1000 + uvloop.run(listed(plane, [""], COUNT))]
+        plane.enter_context(launch("again", cast(list[str], plane.server.process.args), plane.server.log.parent))
+        while time.monotonic() < began + START_SECONDS:
+            with suppress(OSError, RuntimeError):  # it does not listen yet, or is not ready
+                uvloop.run(listed(plane, [""], COUNT))
+                return [*found, (time.monotonic() - began) * 1000]
+            time.sleep(0.05)
+        raise TimeoutError("the apiserver has not come back")
 
 
 def main() -> None:

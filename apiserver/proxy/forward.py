@@ -2,6 +2,8 @@
 asks for an upgrade. The client's credentials stay here.
 """
 
+from __future__ import annotations  # or they would load httpx
+
 import asyncio
 import zlib
 from collections.abc import AsyncIterator, Coroutine, Iterable

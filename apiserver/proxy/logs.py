@@ -1,5 +1,7 @@
 """`GET pods/NAME/log`: checks the options, asks the kubelet, and streams its text to the client."""
 
+from __future__ import annotations  # or they would load httpx
+
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 from urllib.parse import urlencode

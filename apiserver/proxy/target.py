@@ -1,5 +1,7 @@
 """Finds the address to forward a request to. Only addresses in the cluster's own objects are used."""
 
+from __future__ import annotations  # or they would load httpx
+
 import asyncio
 import ssl
 from collections.abc import Callable, Hashable, Iterable, Sequence

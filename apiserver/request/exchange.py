@@ -21,8 +21,8 @@ from serving.cohorts import AT_ONCE, NEXT_TURN
 COMPRESS_FROM_BYTES = 128 * 1024
 #: From here on compression is moved off the loop's thread.
 COMPRESS_ASIDE_BYTES = 1024 * 1024
-#: An answer in pieces that is no longer than this is sent as one.
-PIECE_BYTES = 64 * 1024
+#: An answer in pieces that is no longer than this is sent as one: the pods of most nodes, for example.
+PIECE_BYTES = 256 * 1024
 MAX_WARNINGS_BYTES = 4096
 #: Clients in Python refuse answers with more than a hundred headers.
 MAX_WARNINGS = 80

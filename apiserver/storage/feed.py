@@ -9,7 +9,7 @@ import asyncio
 import functools
 import heapq
 import logging
-from collections.abc import AsyncIterator, Callable
+from collections.abc import Awaitable, Callable
 
 from apimachinery import errors
 from apimachinery.resources import ResourceInfo
@@ -20,7 +20,7 @@ from apiserver.storage.watchers import Beat, WatchHub
 from component_base.clock import Clock
 from component_base.rpc import Code, RpcError
 from component_base.tasks import spawn
-from kubeclient.etcd3 import EtcdClient, KeyValue, prefix_end
+from kubeclient.etcd3 import EtcdClient, KeyValue, RangeResult, prefix_end
 
 log = logging.getLogger(__name__)
 
@@ -65,7 +65,8 @@ class Feed:
         self._loading: dict[str, asyncio.Task[None]] = {}
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._sequence = 0
-        self._question: asyncio.Future[int] | None = None
+        #: Who waits for the next question to the store.
+        self._askers: list[asyncio.Future[int]] = []
         self._asking = False
 
     # -- Caches
@@ -208,9 +209,8 @@ class Feed:
     async def _load(self) -> None:
         found: dict[str, list[Item | CacheEntry]] = {name: [] for name in self._caches}
         known = dict(self._caches)
-        revision = 0
-        async for kvs, at in self._pages(ROOT.encode()):
-            revision = at
+
+        async def take(kvs: list[KeyValue]) -> None:
             items: dict[str, list[Item]] = {}
             for kv in kvs:
                 key = kv.key.decode()
@@ -220,6 +220,8 @@ class Feed:
             for name, cache in known.items():
                 if cache.prefix in items:
                     found[name] += cache.read(items[cache.prefix])
+
+        revision = await self._read(ROOT, take)
         now = self._clock.monotonic()
         self._began = revision
         for name, cache in known.items():
@@ -240,22 +242,28 @@ class Feed:
 
         Watches can begin at the last change that the feed has seen there, since nothing has changed after it.
         """
-        items = []
-        revision, began = max(self.revision, self._taking), max(self._began, self._changed.get(cache.prefix, 0))
-        async for kvs, _ in self._pages(cache.prefix.encode(), revision):
-            items += [(kv.key.decode()[len(cache.prefix) :], kv.value, kv.mod_revision, kv.lease) for kv in kvs]
+        items: list[Item] = []
+
+        async def take(kvs: list[KeyValue]) -> None:
+            items.extend((kv.key.decode()[len(cache.prefix) :], kv.value, kv.mod_revision, kv.lease) for kv in kvs)
+
+        began = max(self._began, self._changed.get(cache.prefix, 0))
+        revision = await self._read(cache.prefix, take, max(self.revision, self._taking))
         cache.load(items, revision, self._clock.monotonic(), began)
 
-    async def _pages(self, prefix: bytes, revision: int = 0) -> AsyncIterator[tuple[list[KeyValue], int]]:
-        start, end = prefix, prefix_end(prefix)
-        while True:
-            with self.times.of("list", prefix.decode()):
-                page = await self._client.range(start, end, limit=PAGE, revision=revision)
-            revision = revision or page.revision
-            yield page.kvs, revision
-            if not page.more:
-                return
-            start = page.kvs[-1].key + b"\0"
+    async def _read(self, prefix: str, take: Callable[[list[KeyValue]], Awaitable[None]], revision: int = 0) -> int:
+        """Passes all keys with the prefix to `take`, in pages of one revision (0: the newest), which it returns."""
+
+        async def page_from(start: bytes) -> RangeResult:
+            with self.times.of("list", prefix):
+                return await self._client.range(start, prefix_end(prefix.encode()), limit=PAGE, revision=revision)
+
+        page = await page_from(prefix.encode())
+        revision = revision or page.revision
+        while page.more:  # the store makes the next page while this one is decoded
+            page, _ = await asyncio.gather(page_from(page.kvs[-1].key + b"\0"), take(page.kvs))
+        await take(page.kvs)
+        return revision
 
     def _take(self, changes: list[KeyValue]) -> None:
         now, received = self._clock.monotonic(), self.times.received
@@ -311,30 +319,34 @@ class Feed:
     async def fresh(self, cache: ResourceCache | None = None) -> int:
         """Waits until the caches hold everything that was stored before this call; returns that revision."""
         # A linearizable read that begins after this call; concurrent callers share one.
-        if self._question is None:
-            self._question = asyncio.get_running_loop().create_future()
-        question = self._question
+        answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._askers.append(answer)
         if not self._asking:
             self._asking = True
             spawn(self._ask(), "ask the store's revision")
-        revision = await asyncio.shield(question)
+        revision = await answer
         await self.reached(revision, cache)
         return revision
 
     async def _ask(self) -> None:
         try:
-            while self._question is not None:
-                question, self._question = self._question, None
+            while self._askers:
+                askers, self._askers = self._askers, []
                 try:
                     with self.times.of("get", "revision"):
                         revision = await self._client.revision()
                 except RpcError as error:
-                    question.set_exception(error)
-                    question.exception()
+                    for answer in filter(_is_awaited, askers):
+                        answer.set_exception(error)
                 else:
-                    question.set_result(revision)
+                    for answer in filter(_is_awaited, askers):
+                        answer.set_result(revision)
         finally:
             self._asking = False
+
+
+def _is_awaited(answer: asyncio.Future[int]) -> bool:
+    return not answer.cancelled()
 
 
 def too_large(asked: int, current: int) -> errors.StatusError:

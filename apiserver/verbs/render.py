@@ -77,7 +77,7 @@ class Renderer:
             return _between(opening, page.entries, render, end), None
         size, heads = page.size
         size += len(opening) + max(0, len(page.entries) - 1) + len(end) - (0 if self._info.custom else heads)
-        return _as_stored(opening, page.entries, end, self._item), size
+        return _as_stored(opening, page.entries, end, self._info.custom is not None), size
 
     def _item(self, entry: CacheEntry) -> bytes:
         """As upstream, items of built-in kinds do not repeat what the list's own kind says."""
@@ -208,15 +208,13 @@ def _batches(entries: list[CacheEntry], most: int = BATCH_BYTES) -> Iterator[lis
         yield entries[start:]
 
 
-def _as_stored(
-    opening: bytes, entries: list[CacheEntry], end: bytes, item: Callable[[CacheEntry], bytes]
-) -> Iterator[bytes]:
-    """Joins larger batches, since nothing is decoded."""
+def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: bool) -> Iterator[bytes]:
+    """Joins larger batches, since nothing is decoded; each byte is copied once. See `Renderer._item` for `is_typed`."""
     before = opening
     for batch in _batches(entries, STORED_BATCH_BYTES):
-        datas = [item(entry) for entry in batch]
-        datas[0] = before + datas[0]
-        yield b",".join(datas)
+        members = [memoryview(one.data)[1 if is_typed else one.data.index(b'"metadata"') :] for one in batch]
+        members[0] = memoryview(b"%b{%b" % (before, members[0]))
+        yield b",{".join(members)
         before = b","
     yield end if entries else opening + end
 

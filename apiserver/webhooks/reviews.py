@@ -3,6 +3,8 @@
 Sends one POST with a review object and gets one of the same kind back. Temporary failures are retried.
 """
 
+from __future__ import annotations  # or they would load httpx
+
 import asyncio
 from typing import TypeVar
 

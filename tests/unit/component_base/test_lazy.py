@@ -34,3 +34,10 @@ def test_there_must_be_one() -> None:
 def test_services_do_not_load_the_command_line_of_their_http_client(service: str) -> None:
     program = f"import sys, {service}.__main__, kubeclient.rest; assert not {{'rich', 'pygments'}} & set(sys.modules)"
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+@pytest.mark.parametrize("service", ["apiserver", "controller_manager", "scheduler"])
+def test_the_control_plane_starts_without_httpx(service: str) -> None:
+    """An annotation is enough to load it, which takes 3 MB and a tenth of a start."""
+    program = f"import sys, {service}.__main__; assert 'httpx._client' not in sys.modules"
+    subprocess.run([sys.executable, "-c", program], check=True)

@@ -15,6 +15,7 @@ from component_base import logs, vitals
 from component_base.clock import SystemClock
 from component_base.flags import fail
 from component_base.hosts import authority
+from component_base.polling import Polling, has_cpu_to_spare
 from component_base.tasks import run_service, run_until, spawn
 from serving import upstreams_flags
 from serving.host import HttpsServer, listen
@@ -58,6 +59,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         handshakes=upstreams_flags.handshakes(values),
         by_name=options.certificates_by_name(values["tls-sni-cert-key"]),
         security="; ".join(values["strict-transport-security-directives"]),
+        polling=Polling(clock.monotonic) if has_cpu_to_spare() else None,
         leaving_chance=values["goaway-chance"] or (0.0 if worker.is_alone else workers.LEAVING_CHANCE),
     )
     gc.collect()

@@ -16,6 +16,7 @@ from component_base import metrics
 from component_base.clock import Clock
 from component_base.http2.host import Http2Host
 from component_base.metrics_text import publish
+from component_base.polling import Polling, has_cpu_to_spare
 from component_base.rng import Rng
 from component_base.rpc import RpcService, ServerTls
 from etcd_raft.founding import FoundingError, Origin, establish
@@ -91,6 +92,7 @@ class Assembly:
         admits = settings.client_admission.admits
         self._peers = Http2Host([], admits=settings.peer_admission.admits)
         self._clients = Http2Host([], limit, settings.client_keepalive, admits=admits)
+        self._clients.polling = Polling(self.clock.monotonic) if has_cpu_to_spare() else None
         self._monitors = Http2Host([], admits=admits)
 
     async def bind(self) -> None:

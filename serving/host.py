@@ -18,6 +18,7 @@ from uvicorn.config import Config
 
 from component_base.clock import Clock, SystemClock
 from component_base.handshakes import USUAL, Handshakes
+from component_base.polling import Polling
 from serving import any_certificate
 from serving.protocol import ServiceProtocol, ServiceState
 
@@ -139,6 +140,7 @@ class HttpsServer(HttpServer):
         security: str = "",
         by_name: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
         handshakes: Handshakes = USUAL,
+        polling: Polling | None = None,
     ) -> None:
         """With `client_ca_files`, clients may present a certificate, which one of these authorities must have signed.
 
@@ -149,7 +151,7 @@ class HttpsServer(HttpServer):
         """
         super().__init__(app, address, port, clock=clock)
         self._max_connections, self._reuse_port = max_connections, reuse_port
-        self._state.leaving_chance = leaving_chance
+        self._state.leaving_chance, self._state.polling = leaving_chance, polling
         if security:
             self._state.more = (b"strict-transport-security: " + security.encode(),)
         self._certificate_file = Path(certificate_file)

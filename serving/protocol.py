@@ -27,6 +27,7 @@ from uvicorn.server import ServerState
 
 from component_base import issuers
 from component_base.clock import Clock
+from component_base.polling import Polling
 from serving.cohorts import Cohorts
 from serving.cycle import App, Cycle
 from serving.heads import Head, Heads
@@ -56,6 +57,7 @@ class ServiceState(ServerState):
         self.taken: WeakSet[asyncio.StreamWriter] = WeakSet()
         self.outbox = Outbox()
         self.cohorts = Cohorts()
+        self.polling: Polling | None = None
         #: Adds up to 1 for each connection that has to end.
         self.leaving_chance = self.leaving = 0.0
         #: Header lines of every answer besides the date.
@@ -309,6 +311,8 @@ class ServiceProtocol(HttpToolsProtocol):
         ):
             log.warning("refusing a request: %d are under way already", self.limit_concurrency)
             app = service_unavailable
+        if self.state.polling is not None:
+            self.state.polling.asked(self, not self.outbox.unanswered)
         self.outbox.unanswered += 1
         self.state.cohorts.add(partial(self._begin, cycle, app), self.outbox.unanswered)
 

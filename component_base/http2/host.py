@@ -42,6 +42,7 @@ from component_base.http2.headers import CUT, Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.plain import Exchange, Http1, ServePlain, not_found
 from component_base.http2.streaming import each_of
+from component_base.polling import Polling
 from component_base.rpc import Code, RpcError, RpcService, ServerTls
 from component_base.tasks import spawn
 
@@ -185,6 +186,8 @@ class ServerConnection(Http2Connection):
             self.on_message(call)
 
     def on_whole(self, stream_id: int, payload: bytes) -> None:
+        if self._host.polling is not None:
+            self._host.polling.asked(self, len(self.streams) <= _FEW_STREAMS)
         start = 2 + int.from_bytes(payload[:2], "big")
         self.on_headers(stream_id, self._decoder.decode(payload[2:start]), False)
         call = self.streams.get(stream_id)
@@ -421,6 +424,8 @@ class Http2Host:
         self.plain = plain
         self.admits = admits
         self.is_stopping = False
+        #: Hears of the calls that come in one frame.
+        self.polling: Polling | None = None
         self.connections: set[ServerConnection] = set()
         self.methods: dict[str, HostedMethod] = {}
         self.offer(services)

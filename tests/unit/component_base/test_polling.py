@@ -1,0 +1,77 @@
+"""When a service polls its sockets instead of sleeping, and when it stops."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from pathlib import Path
+
+import pytest
+
+from component_base.polling import IN_A_ROW, SECONDS, Polling, has_cpu_to_spare
+from tests.manual_clock import ManualClock
+
+ONE, OTHER = object(), object()
+
+
+class Service:
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.clock, self._looks = ManualClock(), list[None]()
+        self._polling = Polling(self.clock.monotonic)
+        monkeypatch.setattr(os, "sched_yield", lambda: self._looks.append(None))
+
+    def hears(self, count: int, *clients: object, every: float = SECONDS / 2, is_alone: bool = True) -> None:
+        for number in range(count):
+            self.clock.advance(every)
+            self._polling.asked(clients[number % len(clients)], is_alone)
+
+    async def looks(self) -> int:
+        """How often it polls in ten turns of the event loop."""
+        self._looks.clear()
+        for _ in range(10):
+            await asyncio.sleep(0)
+        return len(self._looks)
+
+
+@pytest.fixture
+def service(monkeypatch: pytest.MonkeyPatch) -> Service:
+    return Service(monkeypatch)
+
+
+async def test_it_polls_for_a_quick_client_until_that_is_late(service: Service) -> None:
+    service.hears(IN_A_ROW, ONE)
+    assert await service.looks() == 0
+    service.hears(5, ONE)
+    assert await service.looks() == 10, "once in a turn, however many requests came"
+    service.clock.advance(SECONDS)
+    assert await service.looks() == 0
+    service.hears(IN_A_ROW, ONE)
+    assert await service.looks() == 0, "the client has to earn it again"
+
+
+async def test_it_stops_when_another_client_asks(service: Service) -> None:
+    service.hears(2 * IN_A_ROW, ONE)
+    service.hears(1, OTHER)
+    assert await service.looks() == 0
+
+
+async def test_slow_clients_several_clients_and_overlapping_requests_never_lead_to_it(service: Service) -> None:
+    service.hears(100, ONE, every=1.5 * SECONDS)
+    assert await service.looks() == 0
+    service.hears(100, ONE, OTHER)
+    assert await service.looks() == 0
+    service.hears(100, ONE, is_alone=False)
+    assert await service.looks() == 0
+
+
+@pytest.mark.parametrize(
+    ("cpus", "quota", "has"),
+    [(2, None, True), (2, "max 100000\n", True), (8, "50000 100000\n", False), (1, None, False)],
+)
+def test_it_needs_a_processor_that_nobody_pays_for(
+    cpus: int, quota: str | None, has: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(cpus)))
+    if quota is not None:
+        (tmp_path / "cpu.max").write_text(quota)
+    assert has_cpu_to_spare(tmp_path / "cpu.max") is has

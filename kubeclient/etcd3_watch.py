@@ -94,8 +94,10 @@ class Watch:
 
     def move(self) -> None:
         """Leaves a member that the client no longer uses: it may hang, and would then never end the stream."""
-        if self._stream is not None and self._channel is not self._endpoints.present:
-            self._stream.cancel()
+        if self._channel is not self._endpoints.present:
+            self._channel.stop_connecting()
+            if self._stream is not None:
+                self._stream.cancel()
 
     def _ask(self, stream: RequestStream) -> None:
         self._stream = stream

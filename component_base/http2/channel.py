@@ -368,10 +368,14 @@ class Http2Channel:
 
     def close_now(self) -> None:
         self._is_closed = True
-        if self._connecting is not None:
-            self._connecting.cancel()
+        self.stop_connecting()
         if self._connection is not None and not self._connection.is_closed:
             self._connection.close()
+
+    def stop_connecting(self) -> None:
+        """Calls that wait for the connection fail at once."""
+        if self._connecting is not None:
+            self._connecting.cancel()
 
     # The connection
 
@@ -389,7 +393,7 @@ class Http2Channel:
         if not attempt.done():
             raise RpcError(Code.DEADLINE_EXCEEDED, f"no connection to {self._target} in time")
         if self._connection is None or not self._connection.is_usable:
-            reason = self._failed[1] if self._failed else "the connection was lost as soon as it was made"
+            reason = self._failed[1] if self._failed else "failed to connect to all addresses; it was broken off"
             raise RpcError(Code.UNAVAILABLE, reason)
         return self._connection
 

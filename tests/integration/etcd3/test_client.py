@@ -6,10 +6,13 @@ import asyncio
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError
+from kubeclient import etcd3_endpoints
 from kubeclient.etcd3 import EtcdClient, KeyValue, prefix_end
 from skiff_pb.etcd import rpc_pb2
 from tests.integration.etcd3.etcd_process import OURS, UPSTREAM, EtcdProcess, delete
@@ -171,6 +174,27 @@ async def test_a_watch_leaves_a_member_that_hangs_together_with_the_calls(server
             with pytest.raises(RpcError, match="deadline"):
                 await client.get(b"/h")
             assert [kv.value for kv in await asyncio.wait_for(anext(watch), 20)] == [b"2"]
+
+
+async def test_nobody_waits_for_the_connection_to_a_member_that_the_client_has_left(
+    server: EtcdProcess, client: EtcdClient, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first endpoint is a lost host. After some attempts in vain, each one is given a long time."""
+    lost, connect = "127.0.0.2:1", Http2Channel._open
+
+    async def opening(channel: Http2Channel) -> Any:
+        return await (asyncio.Event().wait() if channel._target == lost else connect(channel))
+
+    monkeypatch.setattr(Http2Channel, "_open", opening)
+    monkeypatch.setattr(etcd3_endpoints, "GONE_SECONDS", 600.0)
+    first = await client.put(b"/l", b"1")
+    async with EtcdClient([lost, server.endpoint], timeout=600.0) as moving:
+        waiting = asyncio.gather(anext(moving.watch(b"/l", start_revision=first)), moving.put(b"/other", b"1"))
+        await asyncio.sleep(0.05)
+        moving._endpoints.leave(moving._endpoints.present, is_stuck=True)
+        changes, written = await asyncio.wait_for(waiting, 10)
+    assert [kv.value for kv in changes] == [b"1"]
+    assert written > first
 
 
 async def test_a_watch_ends_when_its_client_is_closed(client: EtcdClient) -> None:

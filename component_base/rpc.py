@@ -91,9 +91,6 @@ class CallContext(Protocol):
     def metadata(self) -> Mapping[str, str]: ...
 
     @property
-    def peer(self) -> str: ...
-
-    @property
     def peer_certificate(self) -> bytes | None:
         """PEM or DER of the client's verified certificate; None without TLS or without one."""
 

@@ -78,10 +78,6 @@ class ServerCall(Http2Stream):
         return dict(self._headers)
 
     @property
-    def peer(self) -> str:
-        return self._connection.peer
-
-    @property
     def peer_certificate(self) -> bytes | None:
         return self._connection.peer_certificate
 

@@ -71,19 +71,16 @@ class ServerConnection(Http2Connection):
         self._http1: Http1 | None = None
         self._begun_by: Headers = ()
         self._words = ("", "", "", "")
-        self.peer = ""
         self.peer_certificate: bytes | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        name = transport.get_extra_info("peername")
-        self.peer = f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix:"
         tls = transport.get_extra_info("ssl_object")
         if tls is not None:
             self.peer_certificate = tls.getpeercert(binary_form=True)
             if self._host.admits is not None and not self._host.admits(self.peer_certificate):
-                log.warning(
-                    "a connection from %s is refused: its certificate is not one that is admitted here", self.peer
-                )
+                name = transport.get_extra_info("peername")
+                peer = f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix:"
+                log.warning("a connection from %s is refused: its certificate is not one that is admitted here", peer)
                 cast(asyncio.Transport, transport).abort()
         self._host.connections.add(self)
         connection = transport.get_extra_info("socket")

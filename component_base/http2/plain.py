@@ -40,7 +40,6 @@ class PlainRequest:
     #: Names in lower case.
     headers: Mapping[str, str] = field(default_factory=dict)
     body: bytes = b""
-    peer: str = ""
     is_tls: bool = False
     peer_certificate: bytes | None = None
 
@@ -65,7 +64,7 @@ def _request(
 ) -> PlainRequest:
     path, _, query = target.partition("?")
     is_tls = connection.transport.get_extra_info("ssl_object") is not None
-    return PlainRequest(method, path, query, headers, body, connection.peer, is_tls, connection.peer_certificate)
+    return PlainRequest(method, path, query, headers, body, is_tls, connection.peer_certificate)
 
 
 async def _served(serve: ServePlain, request: PlainRequest) -> PlainResponse:

@@ -157,11 +157,7 @@ class Nobody:
 
     def __init__(self, metadata: Mapping[str, str] | None = None) -> None:
         self.metadata: Mapping[str, str] = metadata or {}
-        self.peer = "sim"
         self.peer_certificate: bytes | None = None
-
-    def time_remaining(self) -> float | None:
-        return None
 
     def cancelled(self) -> bool:
         return False

@@ -48,7 +48,6 @@ class _Context:
     peer_certificate = None
 
     def __init__(self, request: PlainRequest) -> None:
-        self.peer = request.peer
         told = request.headers
         self.metadata: Mapping[str, str] = {
             "authorization": told.get("authorization", ""),

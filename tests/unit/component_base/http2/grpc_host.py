@@ -37,10 +37,6 @@ class _Context:
         return {str(key): value if isinstance(value, str) else value.decode("latin-1") for key, value in pairs}
 
     @property
-    def peer(self) -> str:
-        return str(self._inner.peer())
-
-    @property
     def peer_certificate(self) -> bytes | None:
         found = self._inner.auth_context().get("x509_pem_cert")
         return bytes(next(iter(found))) if found else None

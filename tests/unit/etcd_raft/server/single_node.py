@@ -81,7 +81,6 @@ class Caller:
 
     def __init__(self, **metadata: str) -> None:
         self.metadata: Mapping[str, str] = metadata
-        self.peer = "test"
         self.peer_certificate: bytes | None = None
 
     def cancelled(self) -> bool:

@@ -7,7 +7,7 @@ from urllib.parse import SplitResult, urlsplit
 _BROKEN = re.compile(r"[\x00-\x1f\x7f]|%(?![0-9a-fA-F]{2})")
 
 
-def parts(text: str) -> SplitResult:
+def parts(text: str, may_be_relative: bool = False) -> SplitResult:
     """Raises ValueError."""
     if _BROKEN.search(text.partition("?")[0]) or not text.isprintable():
         raise ValueError("a URL has no control characters, and no percent sign but in escapes")
@@ -15,6 +15,6 @@ def parts(text: str) -> SplitResult:
     _ = found.port  # raises ValueError unless it is a number
     if " " in found.netloc:
         raise ValueError("a host has no blanks")
-    if not found.scheme and not text.startswith("/"):
+    if not (found.scheme or text.startswith("/") or may_be_relative):
         raise ValueError("it is neither an absolute URL nor an absolute path")
     return found

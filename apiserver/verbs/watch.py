@@ -190,7 +190,7 @@ class WatchStream:
     async def _follow(self) -> None:
         watcher, clock = self.watcher, self.core.clock
         marked = clock.monotonic()
-        final = False
+        final = self.end - marked <= BEFORE_END_SECONDS  # as upstream, so short a watch gets none
         while True:
             now = clock.monotonic()
             until = min(self.end, marked + BOOKMARK_SECONDS) if self.bookmarks else self.end

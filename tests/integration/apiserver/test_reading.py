@@ -181,11 +181,13 @@ def test_only_streamed_lists_are_compressed_and_can_be_read_while_they_grow(api:
 
 def test_a_watch_ends_in_time_with_a_bookmark(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 1)
-    found = list(events(api, path, resourceVersion="0", allowWatchBookmarks="true", timeoutSeconds="1"))
+    found = list(events(api, path, resourceVersion="0", allowWatchBookmarks="true", timeoutSeconds="3"))
     assert [one["type"] for one in found] == ["ADDED", "BOOKMARK", "BOOKMARK"]
     first, last = (one["object"]["metadata"] for one in found[1:])
     assert first["annotations"] == {"k8s.io/initial-events-end": "true"}  # the watch began with the present state
     assert "annotations" not in last
+    short = events(api, path, resourceVersion=last["resourceVersion"], allowWatchBookmarks="true", timeoutSeconds="1")
+    assert list(short) == [], "the moment for a bookmark, two seconds before the end, has passed"
 
 
 def test_a_watched_table_tells_its_columns_once(api: httpx.Client, namespace: str) -> None:

@@ -305,6 +305,14 @@ def test_accepts_webhooks() -> None:
             ],
         ),
         (
+            {"clientConfig": {"url": "example.com/check"}},
+            [
+                "clientConfig.url: Invalid value: \"\": 'https' is the only allowed URL scheme; desired format: "
+                "https://host[/path]",
+                'clientConfig.url: Invalid value: "": host must be specified; desired format: https://host[/path]',
+            ],
+        ),
+        (
             {"clientConfig": {"url": "https://a b/"}},
             [
                 "clientConfig.url: Required value: url must be a valid URL: a host has no blanks; desired format: "

@@ -22,7 +22,7 @@ export WORKERS LAB_NET
 PACKAGES := component_base apimachinery kinds kubeclient serving etcd_raft apiserver scheduler controller_manager kubelet cri_shim \
 	kube_proxy cluster_dns solo skiff
 
-.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-lab bench bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
+.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-lab bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
 
 help:                 ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -106,9 +106,6 @@ chaos: .venv/.ready              ## kill -9, full disks, partitions, against hos
 chaos-lab: LAB = stacked
 chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, workers) in every way while clients use it, and prints how long these wait (root, 20 minutes); ONLY=masters, stores or workers
 	$(PY) -m tests.chaos $(LAB) $(ONLY)
-
-bench: .venv/.ready              ## measurements of a whole cluster, printed as a table
-	$(PY) -m bench
 
 bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, beside upstream's (UPSTREAM=folder of its programs)
 	$(PY) -m bench controllers --pods $(or $(CONTROLLED),1000) $(if $(UPSTREAM),--upstream $(UPSTREAM))

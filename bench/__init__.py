@@ -1,1 +1,1 @@
-"""Measurements, not tests: `make bench`. Timings vary with the machine; compare figures of one run only."""
+"""Measurements, not tests: `make bench-…`. Timings vary with the machine; compare figures of one run only."""

@@ -1,5 +1,6 @@
 """A whole control plane without nodes, ours or upstream's from a folder of programs, each process by its name."""
 
+import re
 import sys
 import tempfile
 import time
@@ -10,7 +11,6 @@ from typing import Any
 
 import uvloop
 
-from bench.cluster import proportional_memory
 from bench.played import make_namespace
 from component_base.processes import children, cpu_seconds
 from controller_manager.entry import ROLES, additions
@@ -140,7 +140,8 @@ class Plane(ExitStack):
         found = {}
         for name, running in self.processes.items():
             pid = running.process.pid
-            found[name] = sum(map(proportional_memory, (pid, *children(pid))))
+            told = "".join(Path(f"/proc/{one}/smaps_rollup").read_text() for one in (pid, *children(pid)))
+            found[name] = sum(map(int, re.findall(r"^Pss:\s+(\d+) kB", told, re.MULTILINE))) / 1000
         return found
 
 

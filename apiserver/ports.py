@@ -186,10 +186,9 @@ class Objects(Protocol):
     def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         """The objects of a namespace whose label has this value; found by an index."""
 
-    def pods_on(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Obj]:
-        """The pods of a node in a namespace ("" for all) that have one of `words` as a key or a text.
-
-        Found by an index; a pod is only decoded when it is its turn.
+    def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
+        """The objects of a namespace ("" for all) whose selectable field has this value, and that have one of `words`
+        as a key or a text. Found by an index; each is only decoded when it is its turn.
         """
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:

@@ -142,8 +142,8 @@ class NodeGraph:
         return False
 
     def _needs(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Reference]:
-        """The pods that `Objects.pods_on` finds, and what they refer to."""
-        for pod in self._objects.pods_on(node, namespace, words):
+        """The node's pods that have one of these words, and what they refer to."""
+        for pod in self._objects.having(resources.require("v1", "pods"), namespace, "spec.nodeName", node, words):
             metadata, found = pod["metadata"], set()
             yield "pods", metadata["namespace"], metadata["name"]
             with self._troubles.of(f"{metadata['namespace']}/{metadata['name']}"):  # another program may have stored it

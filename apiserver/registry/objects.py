@@ -17,7 +17,6 @@ from apiserver.storage.feed import Feed
 from apiserver.storage.store import refusals
 from component_base.clock import Clock
 from component_base.troubles import Troubles
-from kinds.resources import require
 
 #: The field manager of everything that the apiserver writes on its own behalf.
 MANAGER = "kube-apiserver"
@@ -43,9 +42,9 @@ class StoredObjects(Objects):
         found = self._feed.cache(info).hinted(namespace, "", ("label", label, value))
         return [entry.shared() for entry in found if entry.labels.get(label) == value]
 
-    def pods_on(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Obj]:
-        cache, texts = self._feed.cache(require("v1", "pods")), [orjson.dumps(word) for word in words]
-        for key in cache.lookup("field", "spec.nodeName").keys(node):
+    def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
+        cache, texts = self._feed.cache(info), [orjson.dumps(word) for word in words]
+        for key in cache.lookup("field", field).keys(value):
             entry = cache.entries[key]
             if namespace in ("", entry.namespace) and any(text in entry.data for text in texts):
                 yield entry.peek()

@@ -213,7 +213,7 @@ def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: 
     before = opening
     for batch in _batches(entries, STORED_BATCH_BYTES):
         members = [memoryview(one.data)[1 if is_typed else one.data.index(b'"metadata"') :] for one in batch]
-        members[0] = memoryview(b"%b{%b" % (before, members[0]))
+        members[0] = memoryview(before + b"{" + members[0])
         yield b",{".join(members)
         before = b","
     yield end if entries else opening + end

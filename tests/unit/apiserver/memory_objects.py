@@ -12,7 +12,7 @@ from apimachinery import Obj, errors, timestamps
 from apimachinery.resources import ResourceInfo
 from apiserver.ports import Objects
 from component_base.clock import Clock
-from kinds.resources import find, require
+from kinds.resources import find
 from tests.manual_clock import ManualClock
 
 Callback = Callable[[Obj | None, Obj | None], None]
@@ -61,10 +61,11 @@ class MemoryObjects(Objects):
         found = self.list(info, namespace)
         return [obj for obj in found if (obj["metadata"].get("labels") or {}).get(label) == value]
 
-    def pods_on(self, node: str, namespace: str, words: Sequence[str]) -> Iterator[Obj]:
-        for pod in self.list(require("v1", "pods"), namespace):
-            if (pod.get("spec") or {}).get("nodeName") == node and any(json.dumps(w) in json.dumps(pod) for w in words):
-                yield pod
+    def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
+        outer, inner = field.split(".")
+        for obj in self.list(info, namespace):
+            if (obj.get(outer) or {}).get(inner) == value and any(json.dumps(w) in json.dumps(obj) for w in words):
+                yield obj
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
         return self._of(info).get((namespace, name))

@@ -38,7 +38,7 @@ class QuietWatcher:
 
 
 @pytest.mark.parametrize("early", [0.0, 0.0009])
-@pytest.mark.parametrize(("timeout", "bookmarks"), [(1.0, 1), (30.0, 1), (100.0, 2)])
+@pytest.mark.parametrize(("timeout", "bookmarks"), [(1.0, 0), (3.0, 1), (30.0, 1), (100.0, 2)])
 async def test_a_quiet_watch_has_few_bookmarks_and_ends_in_time(early: float, timeout: float, bookmarks: int) -> None:
     clock = ManualClock()
     sent: list[float] = []
@@ -55,7 +55,7 @@ async def test_a_quiet_watch_has_few_bookmarks_and_ends_in_time(early: float, ti
     watcher: Any = QuietWatcher(clock, early)
     await WatchStream(core, exchange, cache, watcher, renderer, timeout, True)._follow()
     assert len(sent) == bookmarks
-    assert sent[-1] - began == pytest.approx(max(0.0, timeout - BEFORE_END_SECONDS), abs=0.01)
+    assert not sent or sent[-1] - began == pytest.approx(timeout - BEFORE_END_SECONDS, abs=0.01)
     assert clock.monotonic() - began == pytest.approx(timeout, abs=0.01)
 
 

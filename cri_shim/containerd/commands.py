@@ -15,7 +15,7 @@ from cri_shim.containerd_client import Containerd
 from cri_shim.core import Core, Running
 from cri_shim.groups import task_group
 from cri_shim.records import ContainerRecord
-from cri_shim.stdio.container_io import ContainerIO
+from cri_shim.stdio.container_io import ContainerIO, Subscriber
 from cri_shim.stdio.fifos import ExecStreams, FifoReader, FifoWriter
 from cri_shim.streaming.channels import CommandChannels, Sink, discard
 from skiff_pb.cri import runtime_pb2 as cri
@@ -105,28 +105,35 @@ class ContainerdCommands:
         if not isinstance(io, ContainerIO):
             raise RuntimeError(f"container {record.id} is not running")
         config = record.container_config()
-        async with task_group() as group:
-            feeders = [group.create_task(self._attach_stdin(record.id, io, config, channels))]
-            if config.tty:
-                resize = partial(self._containerd.resize, record.id, "")
-                feeders.append(group.create_task(channels.pass_resizes(resize)))
-            watching = group.create_task(channels.disconnected.wait())
-            copying = group.create_task(_copy_output(io, channels, heard))
-            ends = [watching, copying, *feeders[: channels.ends_with_input(config)]]
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-            for task in (watching, copying, *feeders):
-                task.cancel()
+        # Before any wait: once the container has ended, its log is closed and has no early output to give.
+        subscriber = io.subscribe(heard)
+        try:
+            async with task_group() as group:
+                feeders = [group.create_task(self._attach_stdin(record.id, io, config, channels))]
+                if config.tty:
+                    resize = partial(self._containerd.resize, record.id, "")
+                    feeders.append(group.create_task(channels.pass_resizes(resize)))
+                watching = group.create_task(channels.disconnected.wait())
+                copying = group.create_task(_copy_output(subscriber, channels))
+                ends = [watching, copying, *feeders[: channels.ends_with_input(config)]]
+                await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+                for task in (watching, copying, *feeders):
+                    task.cancel()
+        finally:
+            io.unsubscribe(subscriber)
 
     async def _attach_stdin(
         self, container_id: str, io: ContainerIO, config: cri.ContainerConfig, channels: CommandChannels
     ) -> None:
         if channels.stdin is None or not config.stdin:
             return
-        while data := await channels.stdin():
-            await io.write_stdin(data)
-        if not channels.ends_with_input(config):
-            io.close_stdin()
-            await self._containerd.close_stdin(container_id)
+        # The container may end before its input. After an error, kubectl would print the log, and so all twice.
+        with contextlib.suppress(OSError, RpcError):
+            while data := await channels.stdin():
+                await io.write_stdin(data)
+            if not channels.ends_with_input(config):
+                io.close_stdin()
+                await self._containerd.close_stdin(container_id)
 
 
 async def see_off(containerd: Containerd, clock: Clock, state: str) -> None:
@@ -166,13 +173,7 @@ async def _pump(reader: FifoReader, sink: Sink) -> None:
         await sink(data)
 
 
-async def _copy_output(io: ContainerIO, channels: CommandChannels, heard: int) -> None:
-    subscriber = io.subscribe(heard)
-    try:
-        while (item := await subscriber.queue.get()) is not None:
-            name, data = item
-            sink = channels.stdout if name == "stdout" else channels.stderr
-            if sink is not None:
-                await sink(data)
-    finally:
-        io.unsubscribe(subscriber)
+async def _copy_output(subscriber: Subscriber, channels: CommandChannels) -> None:
+    while (item := await subscriber.queue.get()) is not None:
+        name, data = item
+        await ((channels.stdout if name == "stdout" else channels.stderr) or discard)(data)

@@ -68,6 +68,7 @@ class Processes:
 
     async def attach(self, ticket: Ticket, channels: CommandChannels) -> int:
         """Who has read the log a moment ago gets the rest of it, if the container has ended since."""
+        await channels.settle()
         try:
             record = self._core.store.container(ticket.target)
             if record.state == cri.CONTAINER_EXITED and ticket.heard >= 0:

@@ -29,6 +29,8 @@ WEBSOCKET_VERSIONS = (
 )
 STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 STREAM_CREATION_TIMEOUT = 30.0
+#: How long output that is there at once waits for a WebSocket client that says nothing.
+SETTLE_SECONDS = 0.25
 
 #: Where the output of a process goes.
 Sink = Callable[[bytes], Awaitable[None]]
@@ -60,6 +62,14 @@ class CommandChannels:
     #: Gets the status that the client is to see.
     finish: Sink = discard
     tasks: list[Coroutine[Any, Any, None]] = field(default_factory=list)
+    #: Set by the client's first message, if the protocol has no other sign that its streams are ready.
+    spoken: asyncio.Event | None = None
+
+    async def settle(self) -> None:
+        """Waits until the client listens. Up to 1.33, kubectl drops what arrives right behind a WebSocket handshake."""
+        if self.spoken is not None:
+            with contextlib.suppress(TimeoutError):
+                await asyncio.wait_for(self.spoken.wait(), SETTLE_SECONDS)
 
     def ends_with_input(self, config: cri.ContainerConfig) -> bool:
         """Whether a client that has attached leaves when its input ends, as with containerd: `kubectl run -i` returns,
@@ -169,7 +179,7 @@ class WebSocketChannels:
         self._stdin: asyncio.Queue[bytes] = asyncio.Queue(64)
         self._stdin_ended = False
         self._resizes: asyncio.Queue[tuple[int, int]] = asyncio.Queue(8)
-        self._disconnected = asyncio.Event()
+        self._disconnected, self._spoken = asyncio.Event(), asyncio.Event()
 
     async def channels(self, wanted: WantedChannels) -> CommandChannels:
         if not self.version.startswith("v5"):
@@ -184,6 +194,7 @@ class WebSocketChannels:
             disconnected=self._disconnected,
             finish=self._finish,
             tasks=[self._read_loop(wanted.stdin)],
+            spoken=self._spoken if self.version.startswith("v5") else None,
         )
 
     async def send(self, channel: int, data: bytes) -> None:
@@ -207,6 +218,7 @@ class WebSocketChannels:
     async def _read_loop(self, stdin: bool) -> None:
         while message := await self._pipe.receive_on():
             channel, data = message
+            self._spoken.set()
             if channel == STDIN and stdin and data:
                 await self._stdin.put(data)
             elif channel == RESIZE:

@@ -53,8 +53,8 @@ def test_run_reads_typed_lines_and_cleans_up(kubectl: Kubectl, namespace: str) -
     assert "a line\ndone\n" in result.stdout
     assert result.stdout.count("first") == 1, "since 1.36, kubectl reads the log before it attaches"
     assert "typed" not in kubectl("get", "pods", "-n", namespace).stdout
-    short = kubectl(*command, "--", "printf", "first", input="").stdout
-    assert short.count("first") == 1, "a short command may have ended before kubectl attaches"
+    short = kubectl(*command, "--", "printf", "first", input="")
+    assert short.stdout.count("first") == 1, f"a short command may have ended before kubectl attaches: {short.stderr}"
 
 
 def test_attach_talks_to_the_first_process(kubectl: Kubectl, namespace: str) -> None:

@@ -69,7 +69,8 @@ class CommandChannels:
         """Waits until the client listens. Up to 1.33, kubectl drops what arrives right behind a WebSocket handshake."""
         if self.spoken is not None:
             with contextlib.suppress(TimeoutError):
-                await asyncio.wait_for(self.spoken.wait(), SETTLE_SECONDS)
+                async with asyncio.timeout(SETTLE_SECONDS):
+                    await self.spoken.wait()
 
     def ends_with_input(self, config: cri.ContainerConfig) -> bool:
         """Whether a client that has attached leaves when its input ends, as with containerd: `kubectl run -i` returns,

@@ -47,7 +47,11 @@ dev: .venv/.runtime   ## a cluster until Ctrl-C, without root and containers: fo
 down:                 ## stop the cluster, keep its state
 	@.venv/bin/skiff down
 
-test: setup check test-unit sim compiled test-integration test-wheel test-browser test-e2e   ## the whole default suite
+# Suites that use one core, or often wait, run two at a time. Unit tests see the sources, later ones compiled modules.
+test: setup           ## the whole default suite
+	@$(MAKE) --no-print-directory -j2 --output-sync check test-unit
+	@$(MAKE) --no-print-directory sim compiled test-integration
+	@$(MAKE) --no-print-directory -j2 --output-sync e2e-rest e2e-first test-browser test-wheel
 	@echo "make test: every suite passed"
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
@@ -93,6 +97,13 @@ test-kubectls: .venv/.ready      ## every kubectl command with every kubectl of 
 
 test-e2e: .venv/.ready           ## a whole cluster with real containers (root)
 	$(PYTEST) -q -o faulthandler_timeout=280 tests/e2e
+
+# The same in two parts, each with a cluster of its own.
+.PHONY: e2e-first e2e-rest
+e2e-first: LEFT_OUT = --ignore-glob='*/e2e/test_[!a-h]*' --ignore=tests/e2e/software
+e2e-rest: LEFT_OUT = --ignore-glob='*/e2e/test_[a-h]*'
+e2e-first e2e-rest: .venv/.ready
+	SKIFF_E2E_NAMESPACE=skiff-$@ $(PYTEST) -q -o faulthandler_timeout=280 tests/e2e $(LEFT_OUT)
 
 test-fresh:           ## the default suite on a newly installed Debian (root, debootstrap; RELEASE=trixie)
 	@bash deploy/setup/fresh-machine.sh $(RELEASE)

@@ -217,13 +217,13 @@ class Informer(Generic[V]):
 
     async def run(self) -> None:
         """Runs for ever."""
-        delay = FIRST_DELAY
+        delay, resumes = FIRST_DELAY, False
         while True:
             try:
                 if self._client.streams_lists and self._since == "0":
                     await self._follow(_FROM_PRESENT)
                 else:
-                    await self._take_list()
+                    await self._take_list(resumes and self._since not in ("", "0"))
                 delay = FIRST_DELAY
                 while self.synced.is_set():
                     await self._follow()
@@ -250,6 +250,9 @@ class Informer(Generic[V]):
                 else:
                     await self._clock.sleep(seconds)
                 delay = min(delay * 2, MAX_DELAY)
+                # Thousands of nodes must not list everything after an apiserver's restart. But in a longer time, a
+                # restored store may have come to this revision again, with other objects.
+                resumes = isinstance(error, httpx.TransportError) and self.synced.is_set() and delay < MAX_DELAY
 
     async def _is_switched_off(self) -> bool:
         """Whether discovery works and does not name the kind, as after `--runtime-config=autoscaling/v2=false`.
@@ -269,18 +272,20 @@ class Informer(Generic[V]):
         except (StatusError, httpx.HTTPError, OSError, msgspec.DecodeError, LookupError):
             return False
 
-    async def _take_list(self) -> None:
+    async def _take_list(self, resumes: bool) -> None:
+        """If the watch `resumes`, only asks whether the server has the copy's revision: a watch would wait for it."""
         params = {**self._params, "resourceVersion": self._since} if self._since else self._params
+        if resumes:
+            params |= {"resourceVersionMatch": "NotOlderThan", "limit": "1"}
         try:
             answer = _list(await self._client.get_bytes(self.path, params, self._list_type))
         except StatusError as error:
             if any(cause.get("reason") == "ResourceVersionTooLarge" for cause in error.causes):
                 raise Expired from error  # the store was restored from a backup and is now older than the copy
             raise
-        present: set[str] = set()
-        for raw in answer.items or ():
-            key = self._put(raw)
-            present.add(key)
+        if resumes:
+            return
+        present = {self._put(_key(_head(raw).metadata), raw) for raw in answer.items or ()}
         for key in [key for key in self._objects if key not in present]:
             self._remove(key)
         self._since = answer.metadata.resourceVersion
@@ -316,14 +321,13 @@ class Informer(Generic[V]):
         if event.type == "BOOKMARK":
             self.synced.set()
         if event.type in ("ADDED", "MODIFIED") or (event.type == "DELETED" and self._last_words):
-            self._put(event.object)
+            self._put(_key(meta), event.object)
         if event.type == "DELETED":
             self._remove(_key(meta))
         self._advance(meta.resourceVersion)
         return meta.resourceVersion
 
-    def _put(self, raw: Any) -> str:
-        key = _key(_head(raw).metadata)
+    def _put(self, key: str, raw: Any) -> str:
         try:
             value = self._decode(raw)
         except Exception:  # noqa: BLE001 - one object that does not fit the view must not stop the copy

@@ -10,6 +10,7 @@ import functools
 import heapq
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
 
 from apimachinery import errors
 from apimachinery.resources import ResourceInfo
@@ -29,6 +30,8 @@ PAGE = 250
 #: How long a read waits for the caches to reach the store's revision; then it fails.
 PATIENCE_SECONDS = 3.0
 RETRY_SECONDS = 1.0
+#: A new apiserver looks at so many of the store's last revisions: more than a restart writes.
+LOOK_BACK = 32
 #: How often resources without changes drop their old changes, and all of them their decoded objects.
 TIDY_SECONDS = 30.0
 #: As in upstream's client of conversion webhooks.
@@ -154,8 +157,9 @@ class Feed:
         return None if cache is None else (len(cache.entries), self._hubs[key].watchers)
 
     def end_watches(self) -> None:
-        for hub in self._hubs.values():
-            hub.close()
+        """Their clients learn the revision from which they can go on, at another apiserver or after a restart."""
+        for key, hub in self._hubs.items():
+            hub.close(self._caches[key].at(self.revision))
 
     def _route(self, key: str) -> tuple[ResourceCache, ...]:
         """The longest prefix counts: /registry/services/specs/a/b lies in /registry/services/specs/."""
@@ -173,12 +177,9 @@ class Feed:
             try:
                 await self._load()
                 self.ready.set()
-                watch = self._client.watch(b"\0", b"\0", start_revision=self.revision + 1)
-                try:
+                async with aclosing(self._client.watch(b"\0", b"\0", self.revision + 1)) as watch:
                     async for changes in watch:
                         self._take(changes)
-                finally:
-                    await watch.aclose()
             except RpcError as error:
                 compacted = error.code is Code.OUT_OF_RANGE
                 log.warning("the store's watch ended, reading everything again: %s", error.message)
@@ -222,11 +223,12 @@ class Feed:
                     found[name] += cache.read(items[cache.prefix])
 
         revision = await self._read(ROOT, take)
+        self._changed.clear()
+        self._began = revision if self.ready.is_set() else await self._look_back(revision)
         now = self._clock.monotonic()
-        self._began = revision
         for name, cache in known.items():
             if self._caches.get(name) is cache:
-                cache.load(found.pop(name), revision, now)
+                cache.load(found.pop(name), revision, now, max(self._began, self._changed.get(cache.prefix, 0)))
                 await asyncio.sleep(0)
         for name in [one for one, cache in self._caches.items() if known.get(one) is not cache]:
             self._loading[name] = spawn(self._load_one(self._caches[name]), f"load {name}")
@@ -236,6 +238,27 @@ class Feed:
             )
             self.revision = revision
         self._advance(revision)
+
+    async def _look_back(self, revision: int) -> int:
+        """Notes which resources have changed shortly before `revision`; returns the revision after which that is known.
+
+        So watches from before a restart go on, and their clients need not list again, all at the same moment.
+        """
+        began = max(1, revision - LOOK_BACK)
+        with suppress(RpcError, TimeoutError):  # the store has compacted them
+            async with asyncio.timeout(RETRY_SECONDS), aclosing(self._client.watch(b"\0", b"\0", began)) as watch:
+                seen = began
+                while seen < revision:
+                    for kv in await anext(watch):
+                        if (seen := kv.mod_revision) <= revision:
+                            self._changed[self._prefix(kv.key.decode("utf-8", "replace"))] = seen
+                return began
+        return revision
+
+    def _prefix(self, key: str) -> str:
+        """A custom resource's keys begin with /registry/<group>/<plural>/, and it may have no cache yet."""
+        caches = self._route(key)
+        return caches[0].prefix if caches else key[: key.find("/", key.find("/", len(ROOT)) + 1) + 1]
 
     async def _load_one(self, cache: ResourceCache) -> None:
         """Reads a resource that was added while running, at the feed's present revision.
@@ -271,8 +294,7 @@ class Feed:
             key = kv.key.decode("utf-8", "replace")
             caches = self._route(key)
             self._taking = kv.mod_revision
-            # A custom resource's keys begin with /registry/<group>/<plural>/.
-            prefix = caches[0].prefix if caches else key[: key.find("/", key.find("/", len(ROOT)) + 1) + 1]
+            prefix = caches[0].prefix if caches else self._prefix(key)
             self._changed[prefix] = kv.mod_revision
             received[prefix] = received.get(prefix, 0) + 1
             for cache in caches:

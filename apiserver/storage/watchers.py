@@ -47,6 +47,8 @@ class Watcher:
         self._is_called = False
         self._waiting: asyncio.Future[None] | None = None
         self.closed = False
+        #: The revision up to which it has got all events, if the server has closed it in good order.
+        self.complete = 0
         #: Whether no event has been rendered for this watch yet.
         self.first = True
         #: Called for each event while somebody looks at the traffic.
@@ -90,9 +92,9 @@ class Watcher:
         """Notes that something was sent just now."""
         self._pace.spoke(self._beat.now(), self._heard)
 
-    def close(self) -> None:
+    def close(self, complete: int = 0) -> None:
         """Accepts no more events; pending ones can still be taken."""
-        self.closed = True
+        self.closed, self.complete = True, self.complete if self.closed else complete
         self._wake()
 
     def _wake(self) -> None:
@@ -254,12 +256,12 @@ class WatchHub:
             self._stop()
             self._stop = None
 
-    def close(self) -> None:
-        """Ends all watches, since the resource was read anew or is gone: clients must list again."""
+    def close(self, complete: int = 0) -> None:
+        """Ends all watches. Without the revision up to which they are `complete`, clients may have to list again."""
         self._silence()
         for group, _ in self._groups.values():
             for watcher in group.watchers:
-                watcher.close()
+                watcher.close(complete)
         self._groups.clear()
         self._open.clear()
         self._hinted.clear()

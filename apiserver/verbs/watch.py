@@ -204,6 +204,8 @@ class WatchStream:
                 await self._send(data)
                 watcher.rest()
             if watcher.closed:
+                if self.bookmarks and watcher.complete > self.after:  # events may have come while others were sent
+                    await self._send(watcher.take() + self.renderer.bookmark(watcher.complete, False))
                 return
             now = clock.monotonic() + TIMER_SLACK
             if now >= self.end:

@@ -13,6 +13,7 @@ import httpx
 import orjson
 import pytest
 
+from apiserver.storage.feed import LOOK_BACK
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
 from tests.waiting import eventually
@@ -120,6 +121,29 @@ def test_an_apiserver_returns_with_everything(tmp_path: Path, store: Store) -> N
         assert old.status_code == 200
         event = old.json()
         assert (event["type"], event["object"]["code"], event["object"]["reason"]) == ("ERROR", 410, "Expired")
+
+
+def test_watches_go_on_after_a_restart_unless_they_have_missed_something(tmp_path: Path, store: Store) -> None:
+    """Otherwise all nodes of a cluster would list at the same moment."""
+    secrets = PATH.replace("configmaps", "secrets")
+    with start_apiserver(tmp_path / "a", store.url) as first, first.http() as client:
+        client.post(secrets, json={"metadata": {"name": "gone"}}).raise_for_status()
+        asked = {"watch": "1", "allowWatchBookmarks": "true", "labelSelector": "seen"}
+        with client.stream("GET", PATH, params=asked) as answer:
+            for number in range(LOOK_BACK):  # which the watch does not see
+                before = client.post(PATH, json=config_map(f"c-{number}")).json()["metadata"]["resourceVersion"]
+            client.delete(f"{secrets}/gone").raise_for_status()
+            client.get(PATH).raise_for_status()
+            first.process.terminate()
+            *_, last = map(orjson.loads, answer.iter_lines())
+        assert last["type"] == "BOOKMARK"
+    with start_apiserver(tmp_path / "a", store.url, certificates=first.certificates) as again, again.http() as client:
+        client.post(PATH, json={"metadata": {"name": "new", "labels": {"seen": ""}}}).raise_for_status()
+        since = {"resourceVersion": last["object"]["metadata"]["resourceVersion"]}
+        with client.stream("GET", PATH, params=asked | since) as answer:
+            assert orjson.loads(next(answer.iter_lines()))["type"] == "ADDED"
+        missed = client.get(secrets, params={"watch": "1", "resourceVersion": before, "timeoutSeconds": "5"})
+        assert missed.json()["object"]["reason"] == "Expired"
 
 
 def test_sigterm_ends_watches_and_the_process(tmp_path: Path, store: Store) -> None:

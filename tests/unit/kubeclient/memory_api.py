@@ -132,7 +132,6 @@ class MemoryApi(httpx.AsyncBaseTransport):
     def _watch(self, path: str, since: int, with_present: bool = False) -> httpx.Response:
         if since < self.oldest and not with_present:
             raise errors.expired("too old resource version")
-        self._has_come_to(since)
         queue: asyncio.Queue[bytes | None] = asyncio.Queue()
         if with_present:
             for where, body in self.objects.items():

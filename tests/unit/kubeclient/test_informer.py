@@ -201,17 +201,24 @@ async def test_after_a_failure_no_older_state_is_taken(
     assert gone == []
 
 
-async def test_it_follows_a_store_that_was_set_back(
-    api: MemoryApi, informer: Informer[Pod], clock: ManualClock
+@pytest.mark.parametrize(("seconds", "revision", "sees"), [(5, 2, "ab"), (5, 1, "c"), (200, 2, "bc")])
+async def test_after_a_short_break_it_goes_on_without_a_list(
+    api: MemoryApi, informer: Informer[Pod], clock: ManualClock, seconds: int, revision: int, sees: str
 ) -> None:
+    """Only a list can tell that `c` has taken the place of `a`, as in a store that was restored."""
     api.put(f"{PODS}/a", body("a"))
     await until(lambda: len(informer) == 1)
-    api.objects, api.history, api.revision = {f"{PODS}/b": body("b")}, [], 1
+    api.is_there = False
     api.drop()
-    for _ in range(100):
-        await asyncio.sleep(0)
+    api.objects, api.history, api.revision = {f"{PODS}/c": body("c")}, [], revision
+    if revision == 2:
+        api.put(f"{PODS}/b", body("b"))
+    for second in range(seconds + 100):
+        api.is_there = second >= seconds
+        for _ in range(10):
+            await asyncio.sleep(0)
         clock.advance(1)
-    await until(lambda: [pod.metadata.name for pod in informer.values()] == ["b"])
+    assert "".join(sorted(pod.metadata.name for pod in informer.values())) == sees
 
 
 async def test_the_last_words_of_an_object_are_told_before_it_is_gone(api: MemoryApi, clock: ManualClock) -> None:

@@ -49,9 +49,9 @@ down:                 ## stop the cluster, keep its state
 
 # Suites that use one core, or often wait, run two at a time. Unit tests see the sources, later ones compiled modules.
 test: setup           ## the whole default suite
-	@$(MAKE) --no-print-directory -j2 --output-sync check test-unit
+	@$(MAKE) --no-print-directory -j2 check test-unit
 	@$(MAKE) --no-print-directory sim compiled test-integration
-	@$(MAKE) --no-print-directory -j2 --output-sync e2e-rest e2e-first test-browser test-wheel
+	@$(MAKE) --no-print-directory -j2 e2e-rest e2e-first test-browser test-wheel
 	@echo "make test: every suite passed"
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
@@ -102,6 +102,8 @@ test-e2e: .venv/.ready           ## a whole cluster with real containers (root)
 .PHONY: e2e-first e2e-rest
 e2e-first: LEFT_OUT = --ignore-glob='*/e2e/test_[!a-h]*' --ignore=tests/e2e/software
 e2e-rest: LEFT_OUT = --ignore-glob='*/e2e/test_[a-h]*'
+# A kubelet removes empty cgroups of pods that it does not know.
+e2e-rest: export SKIFF_E2E_FLAGS = --extra-config=kubelet.cgroup-root=skifftest
 e2e-first e2e-rest: .venv/.ready
 	SKIFF_E2E_NAMESPACE=skiff-$@ $(PYTEST) -q -o faulthandler_timeout=280 tests/e2e $(LEFT_OUT)
 

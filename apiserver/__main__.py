@@ -1,7 +1,11 @@
 """`python -m apiserver`: joins the store, the API and its guards, and serves them until SIGTERM."""
 
-import asyncio
 import gc
+
+# What is imported and read from the store stays: looking for garbage in it would take a fifth of the start.
+gc.set_threshold(100_000)
+
+import asyncio
 import os
 import sys
 import uuid
@@ -24,12 +28,8 @@ from serving.host import HttpsServer, listen
 STOP_SECONDS = 2.0
 #: The same for a further worker that the load no longer needs: shells go through it. A second signal ends it.
 LEAVE_SECONDS = 4 * 3600.0
-#: Threshold of the garbage collector while the whole store is read: the objects made then stay, so looking for garbage
-#: among them takes long and finds nothing.
-LOADING_THRESHOLD = 100_000
-#: Threshold after loading. Requests leave almost nothing that only the collector could free, and requests under way
-#: hold some thousands of objects. With Python's default of 700, the collector would look at them several times in each
-#: turn of the event loop and find nothing.
+#: The garbage collector's threshold after loading. Requests leave almost nothing that only it could free, and those
+#: under way hold thousands of objects: with Python's 700, it would look at them several times in each turn of the loop.
 SERVING_THRESHOLD = 10_000
 
 
@@ -62,8 +62,6 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         polling=Polling(clock.monotonic) if has_cpu_to_spare() else None,
         leaving_chance=values["goaway-chance"] or (0.0 if worker.is_alone else workers.LEAVING_CHANCE),
     )
-    gc.collect()
-    gc.set_threshold(LOADING_THRESHOLD)
     background = [*assembly.start(), spawn(vitals.watch_loop(clock), "watch the event loop")]
     vitals.watch_collector(clock)
     keeping = waiting = spawn(stop.wait(), "wait for the end")

@@ -51,6 +51,20 @@ class LeanConnection:
             self.reader, self.writer = await self.again()
         return body
 
+    async def length(self, request: bytes) -> int:
+        """Reads a successful answer and drops it: to keep 100 MB takes longer than to send them."""
+        self.writer.write(request)
+        head, total = (await self.reader.readuntil(b"\r\n\r\n")).lower(), 0
+        if head[9:12] != b"200":
+            raise RuntimeError(head[:40])
+        whole = head.partition(b"\r\ncontent-length:")[2].partition(b"\r\n")[0]
+        while size := int(whole) - total if whole else int(await self.reader.readline(), 16):
+            for start in range(0, size, 1 << 17):
+                total += len(await self.reader.readexactly(min(size - start, 1 << 17)))
+            await self.reader.readexactly(0 if whole else 2)
+        await self.reader.readexactly(0 if whole else 2)
+        return total
+
     async def watch(self, path: str) -> AsyncIterator[dict[str, Any]]:
         """Events until the server ends the watch."""
         self.writer.write(self.prepared("GET", f"{path}&watch=true&timeoutSeconds=3600"))

@@ -217,14 +217,14 @@ class Informer(Generic[V]):
 
     async def run(self) -> None:
         """Runs for ever."""
-        delay, resumes = FIRST_DELAY, False
+        delay, is_short = FIRST_DELAY, True
         while True:
             try:
                 if self._client.streams_lists and self._since == "0":
                     await self._follow(_FROM_PRESENT)
                 else:
-                    await self._take_list(resumes and self._since not in ("", "0"))
-                delay = FIRST_DELAY
+                    await self._take_list(is_short and self.synced.is_set() and self._since not in ("", "0"))
+                delay, is_short = FIRST_DELAY, True
                 while self.synced.is_set():
                     await self._follow()
                     delay = FIRST_DELAY
@@ -250,9 +250,9 @@ class Informer(Generic[V]):
                 else:
                     await self._clock.sleep(seconds)
                 delay = min(delay * 2, MAX_DELAY)
-                # Thousands of nodes must not list everything after an apiserver's restart. But in a longer time, a
-                # restored store may have come to this revision again, with other objects.
-                resumes = isinstance(error, httpx.TransportError) and self.synced.is_set() and delay < MAX_DELAY
+                # Thousands of nodes must not list everything after an apiserver's restart. But after a time-out or many
+                # attempts, a restored store may have come to this revision again, with other objects.
+                is_short = is_short and isinstance(error, httpx.NetworkError) and delay < MAX_DELAY
 
     async def _is_switched_off(self) -> bool:
         """Whether discovery works and does not name the kind, as after `--runtime-config=autoscaling/v2=false`.

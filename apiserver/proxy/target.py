@@ -7,7 +7,6 @@ import ssl
 from collections.abc import Callable, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from http.cookiejar import CookieJar, DefaultCookiePolicy
 from pathlib import Path
 
 from apimachinery import Obj, errors
@@ -192,6 +191,8 @@ class TlsClients:
         self, name: Hashable, make_context: Callable[[], ssl.SSLContext]
     ) -> tuple[ssl.SSLContext, httpx.AsyncClient]:
         """The client follows no redirects and ignores the environment's proxies. Raises OSError or ValueError."""
+        from http.cookiejar import CookieJar, DefaultCookiePolicy  # as late as httpx
+
         found = self._known.get(name)
         try:
             stamps = self._stamps()

@@ -25,8 +25,9 @@ from kubeclient.etcd3 import EtcdClient, KeyValue, RangeResult, prefix_end
 
 log = logging.getLogger(__name__)
 
-#: Objects per page: decoded within some milliseconds, so that requests are answered meanwhile.
-PAGE = 250
+#: Objects per page: so many pods stay in the processor's caches, and are read in 0.6 of the time of 250. Pages of very
+#: large stores have more, since etcd counts all further keys for each.
+PAGE, MOST_PAGES = 64, 500
 #: How long a read waits for the caches to reach the store's revision; then it fails.
 PATIENCE_SECONDS = 3.0
 RETRY_SECONDS = 1.0
@@ -245,8 +246,9 @@ class Feed:
         So watches from before a restart go on, and their clients need not list again, all at the same moment.
         """
         began = max(1, revision - LOOK_BACK)
+        watch = EtcdClient.watch(self._client, b"\0", b"\0", began)  # only keys count, so nothing is decrypted
         with suppress(RpcError, TimeoutError):  # the store has compacted them
-            async with asyncio.timeout(RETRY_SECONDS), aclosing(self._client.watch(b"\0", b"\0", began)) as watch:
+            async with asyncio.timeout(RETRY_SECONDS), aclosing(watch):
                 seen = began
                 while seen < revision:
                     for kv in await anext(watch):
@@ -277,14 +279,14 @@ class Feed:
     async def _read(self, prefix: str, take: Callable[[list[KeyValue]], Awaitable[None]], revision: int = 0) -> int:
         """Passes all keys with the prefix to `take`, in pages of one revision (0: the newest), which it returns."""
 
-        async def page_from(start: bytes) -> RangeResult:
+        async def page_from(start: bytes, limit: int) -> RangeResult:
             with self.times.of("list", prefix):
-                return await self._client.range(start, prefix_end(prefix.encode()), limit=PAGE, revision=revision)
+                return await self._client.range(start, prefix_end(prefix.encode()), limit=limit, revision=revision)
 
-        page = await page_from(prefix.encode())
-        revision = revision or page.revision
+        page = await page_from(prefix.encode(), PAGE)
+        revision, limit = revision or page.revision, max(PAGE, page.count // MOST_PAGES)
         while page.more:  # the store makes the next page while this one is decoded
-            page, _ = await asyncio.gather(page_from(page.kvs[-1].key + b"\0"), take(page.kvs))
+            page, _ = await asyncio.gather(page_from(page.kvs[-1].key + b"\0", limit), take(page.kvs))
         await take(page.kvs)
         return revision
 

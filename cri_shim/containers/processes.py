@@ -68,11 +68,13 @@ class Processes:
 
     async def attach(self, ticket: Ticket, channels: CommandChannels) -> int:
         """Who has read the log a moment ago gets the rest of it, if the container has ended since."""
-        await channels.settle()
         try:
             record = self._core.store.container(ticket.target)
-            if record.state == cri.CONTAINER_EXITED and ticket.heard >= 0:
-                for name, text in await asyncio.to_thread(_said_after, record, ticket.heard):
+            is_welcome = ticket.heard >= 0 or record.state == cri.CONTAINER_RUNNING
+            if record.container_config().stdin_once:  # it gets earlier output at once, also that of this wait
+                await channels.settle()
+            if record.state == cri.CONTAINER_EXITED and is_welcome:
+                for name, text in await asyncio.to_thread(_said_after, record, max(ticket.heard, 0)):
                     await ((channels.stdout if name == "stdout" else channels.stderr) or discard)(text)
             else:
                 await self._backend.attach(self.running_container(record.id), channels, ticket.heard)

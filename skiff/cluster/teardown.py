@@ -71,10 +71,8 @@ def end_containers(layout: Layout, grace_seconds: float) -> None:
 def remove_cgroups(layout: Layout, root: Path = CGROUPS) -> None:
     """Removes the cgroups of our pods, by their ids, after their containers have ended. Non-empty ones stay."""
     pods = [folder.name for folder in (layout.kubelet / "pods").glob("*")]
-    parents = [
-        parent for top in (root, *root.glob("*")) for parent in (top / "kubepods", *(top / "kubepods").glob("*"))
-    ]
-    for parent in parents:
+    tops = [top for above in ("", "*/", "*/*/") for top in root.glob(f"{above}kubepods")]  # controller, --cgroup-root
+    for parent in [parent for top in tops for parent in (top, *top.glob("*"))]:
         for pod in pods:
             for folder, _, _ in os.walk(parent / f"pod{pod}", topdown=False):
                 with contextlib.suppress(OSError):

@@ -111,7 +111,7 @@ class Cluster:
         flags = (f"--node-ip={NODE_IP}", "--node-name=e2e", "--no-kubeconfig", "--metrics=pods")
         ranges = [",".join(cidrs[version] for version in VERSIONS) for cidrs in (SERVICE_CIDRS, POD_CIDRS)]
         named = () if VERSIONS == (4,) else (f"--service-cidr={ranges[0]}", f"--pod-cidr={ranges[1]}")
-        return self.skiff("up", *flags, *named).stdout
+        return self.skiff("up", *flags, *named, *os.environ.get("SKIFF_E2E_FLAGS", "").split()).stdout
 
     def make_network(self) -> None:
         """A namespace with a default route that leads nowhere: its only cable ends in the namespace itself."""

@@ -139,9 +139,9 @@ def test_watches_go_on_after_a_restart_unless_they_have_missed_something(tmp_pat
         assert last["type"] == "BOOKMARK"
     with start_apiserver(tmp_path / "a", store.url, certificates=first.certificates) as again, again.http() as client:
         client.post(PATH, json={"metadata": {"name": "new", "labels": {"seen": ""}}}).raise_for_status()
-        since = {"resourceVersion": last["object"]["metadata"]["resourceVersion"]}
-        with client.stream("GET", PATH, params=asked | since) as answer:
-            assert orjson.loads(next(answer.iter_lines()))["type"] == "ADDED"
+        for since in (before, last["object"]["metadata"]["resourceVersion"]):
+            with client.stream("GET", PATH, params=asked | {"resourceVersion": since}) as answer:
+                assert orjson.loads(next(answer.iter_lines()))["type"] == "ADDED"
         missed = client.get(secrets, params={"watch": "1", "resourceVersion": before, "timeoutSeconds": "5"})
         assert missed.json()["object"]["reason"] == "Expired"
 

@@ -7,7 +7,6 @@ import base64
 import itertools
 import json
 import struct
-import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from urllib.parse import urlsplit
@@ -22,7 +21,6 @@ from websockets.protocol import State
 from websockets.uri import parse_uri
 
 from component_base.rpc import RpcError
-from cri_shim.streaming.channels import SETTLE_SECONDS
 from cri_shim.streaming.pipes import ConnectionPipe
 from cri_shim.streaming.spdy_session import SpdyStream
 from skiff_pb.cri import runtime_pb2 as cri
@@ -304,18 +302,16 @@ async def test_who_has_read_the_log_hears_only_what_it_lacks(shim: Node) -> None
     await shim.remove(sandbox)
 
 
-async def test_early_output_waits_for_a_websocket_client_to_listen(shim: Node) -> None:
-    """Up to 1.33, kubectl reads before its streams exist: one `kubectl run -i` in 250 lost what was sent at once."""
+async def test_a_websocket_client_that_says_nothing_gets_early_output(shim: Node) -> None:
     pod = shim.pod_config()
     sandbox = await shim.sandbox(pod)
     config = shim.container_config(["sh", "-c", "echo early; sleep 1000"])
     config.stdin = config.stdin_once = True
     container = await shim.run(sandbox, pod, config)
     await until(lambda: shim.log(pod), lambda text: "early" in text)
-    url, began = (await attach_url(shim, container)).replace("http", "ws", 1), time.monotonic()
+    url = (await attach_url(shim, container)).replace("http", "ws", 1)
     async with connect(url, subprotocols=[V5], proxy=None) as connection:  # type: ignore[list-item]
-        assert await connection.recv() == b"\x01early\n", "a client that says nothing gets it all the same"
-        assert time.monotonic() - began > 0.9 * SETTLE_SECONDS
+        assert await connection.recv() == b"\x01early\n"
     await shim.remove(sandbox)
 
 

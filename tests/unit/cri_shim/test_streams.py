@@ -7,6 +7,9 @@ import json
 import struct
 import zlib
 from functools import partial
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 import uvloop
@@ -15,8 +18,11 @@ from hypothesis import strategies as st
 from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
+from cri_shim.containers.processes import Collected, Processes
 from cri_shim.core import BACKLOG, EventFeed
 from cri_shim.groups import task_group
+from cri_shim.records import ContainerRecord
+from cri_shim.stdio.log_file import log_line
 from cri_shim.streaming.channels import (
     STDOUT,
     CommandChannels,
@@ -418,3 +424,23 @@ async def test_a_groups_failure_is_raised_as_itself() -> None:
 
     with pytest.raises(ValueError, match="the one"):
         await run()
+
+
+async def test_early_output_waits_until_the_client_listens(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Up to 1.33, kubectl reads before its streams exist: one `kubectl run -i` in 250 lost what was sent at once."""
+    monkeypatch.setattr("cri_shim.streaming.channels.SETTLE_SECONDS", 1000.0)
+    log, config = tmp_path / "pod" / "0.log", cri.ContainerConfig(stdin_once=True, log_path="0.log").SerializeToString()
+    record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log), started_at=1)
+    core: Any = SimpleNamespace(store=SimpleNamespace(container=lambda _: record))
+    heard, spoken = Collected(), asyncio.Event()
+    ticket = Ticket("attach", "c", WantedChannels(True, True, False, False))
+    attach = asyncio.ensure_future(
+        Processes(core, core).attach(ticket, CommandChannels(stdout=heard.write, spoken=spoken))
+    )
+    await asyncio.sleep(0.01)
+    assert not attach.done()
+    log.parent.mkdir()
+    log.write_bytes(log_line("stdout", 0, b"short\n"))
+    record.finished_at = 2  # a short command ends meanwhile
+    spoken.set()
+    assert (await attach, bytes(heard.data)) == (0, b"short\n")

@@ -21,6 +21,7 @@ def test_cgroups_of_our_pods_go_and_those_of_others_stay(tmp_path: Path) -> None
     (layout.kubelet / "pods" / "ours").mkdir(parents=True)
     root = tmp_path / "cgroup"
     gone = [root / "kubepods/podours", root / "memory/kubepods/podours", root / "cpu/kubepods/burstable/podours"]
+    gone.append(root / "cpu/chosen/kubepods/burstable/podours")
     kept = [root / "memory/kubepods/podother", root / "cpu/kubepods/burstable/podother"]
     for folder in (*gone, *kept):
         (folder / "container").mkdir(parents=True)

@@ -250,9 +250,10 @@ class Informer(Generic[V]):
                 else:
                     await self._clock.sleep(seconds)
                 delay = min(delay * 2, MAX_DELAY)
-                # Thousands of nodes must not list everything after an apiserver's restart. But after a time-out or many
-                # attempts, a restored store may have come to this revision again, with other objects.
-                is_short = is_short and isinstance(error, httpx.NetworkError) and delay < MAX_DELAY
+                # Thousands of nodes must not list everything after an apiserver's restart. But after a long silence or
+                # many attempts, a restored store may have come to this revision again, with other objects.
+                is_away = isinstance(error, httpx.TransportError) and not isinstance(error, httpx.ReadTimeout)
+                is_short = is_short and is_away and delay < MAX_DELAY
 
     async def _is_switched_off(self) -> bool:
         """Whether discovery works and does not name the kind, as after `--runtime-config=autoscaling/v2=false`.

@@ -17,9 +17,12 @@ SECONDS = 0.002
 IN_A_ROW = 16
 
 
-def has_cpu_to_spare(quota: Path = Path("/sys/fs/cgroup/cpu.max")) -> bool:
-    """Not with one processor, nor in a container with a limit: there polling would take the time from the work."""
-    return len(os.sched_getaffinity(0)) > 1 and not (quota.exists() and quota.read_text()[:1].isdigit())
+def has_cpu_to_spare(cgroups: Path = Path("/sys/fs/cgroup"), own: Path = Path("/proc/self/cgroup")) -> bool:
+    """Not with one processor, nor under a quota (of a container, of systemd): polling would take the work's time."""
+    places = {Path(line.split(":", 2)[2][1:]) for line in own.read_text().splitlines()} if own.exists() else ()
+    above = [one for place in places for one in (place, *place.parents)]
+    files = [file for one in above for file in (cgroups / one / "cpu.max", cgroups / "cpu" / one / "cpu.cfs_quota_us")]
+    return len(os.sched_getaffinity(0)) > 1 and not any(one.exists() and one.read_text()[:1].isdigit() for one in files)
 
 
 class Polling:

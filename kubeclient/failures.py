@@ -1,6 +1,8 @@
 """What requests to the apiserver can raise."""
 
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from types import ModuleType
 
 from apimachinery.errors import StatusError
@@ -13,3 +15,12 @@ def failures(*others: type[Exception]) -> tuple[type[Exception], ...]:
     """
     httpx = sys.modules.get("httpx")
     return (StatusError, OSError, *others, *([httpx.HTTPError] if type(httpx) is ModuleType else []))
+
+
+@contextmanager
+def suppress_failures() -> Iterator[None]:
+    """`contextlib.suppress` would ask for them too early, and let the first error of httpx through."""
+    try:
+        yield
+    except failures():
+        return

@@ -1,18 +1,13 @@
-"""The kubelet's interface to the apiserver: plain JSON over REST paths. Failures are StatusErrors."""
+"""The kubelet's interface to the apiserver: plain JSON over REST paths. `failures()` are what its calls raise."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Mapping
 from typing import Any, ParamSpec, Protocol, TypeVar
 
-import httpx
-
 from apimachinery import Obj
-from apimachinery.errors import StatusError
 from kubeclient.informer import Source
 from kubeclient.rest import STRATEGIC
 
-#: What a call raises if the apiserver refuses it or does not answer.
-FAILURES = (StatusError, httpx.HTTPError, OSError)
 P = ParamSpec("P")
 T = TypeVar("T")
 

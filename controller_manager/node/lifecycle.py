@@ -6,7 +6,6 @@ evict pods come at the rate of the node's zone (`zones.py`), and not at all whil
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
 
@@ -17,7 +16,7 @@ from component_base.clock import Clock
 from controller_manager.node.zones import Evictions, Rates
 from controller_manager.views import Condition, Lease, Node, Pod, Taint, by_node, condition, is_true
 from kubeclient.events import reference_to
-from kubeclient.failures import failures
+from kubeclient.failures import suppress_failures
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Action, Batches, Event, Patch, Plan
 from kubeclient.rest import MERGE, STRATEGIC, RestClient
@@ -106,7 +105,7 @@ class NodeLifecycleController(Controller):
         if left < -self._grace / 2:  # it is noticed so late if this process was paused, and nodes may have been, too
             self._heard[key].at = self._clock.monotonic()
             return
-        with suppress(*failures()):  # without an answer, what is known counts
+        with suppress_failures():  # without an answer, what is known counts
             lease = await self._client.get(f"/apis/coordination.k8s.io/v1/namespaces/{LEASES}/leases/{key}")
             self._is_renewed(key, lease["spec"].get("renewTime"))
 

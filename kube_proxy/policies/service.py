@@ -7,7 +7,6 @@ import asyncio
 import logging
 from pathlib import Path
 
-import httpx
 import msgspec
 
 from apimachinery.errors import StatusError
@@ -20,6 +19,7 @@ from kube_proxy.policies.pods import Pods
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
 from kube_proxy.rules.base import Network
 from kube_proxy.rules.draft import Draft
+from kubeclient.failures import failures
 from kubeclient.informer import Informer, Source, wait_synced
 from kubeclient.views import Namespace
 
@@ -103,7 +103,7 @@ class PolicyService:
                 if error.code in (403, 404) and not self._started.is_set():
                     log.error("NetworkPolicies are not enforced, since the apiserver does not tell them: %s", error)
                     self._started.set()  # pods start as in a cluster without policies
-            except (httpx.HTTPError, OSError) as error:
+            except failures() as error:
                 log.info("NetworkPolicies cannot be read yet: %s", str(error) or type(error).__name__)
             await self._clock.sleep(RETRY_SECONDS)
 

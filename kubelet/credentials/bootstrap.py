@@ -16,10 +16,10 @@ from kubeclient.certificate_request import (
     obtain,
     serving_wish,
 )
+from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from kubelet import metrics
-from kubelet.api import FAILURES
 from kubelet.settings import KubeletSettings
 
 log = logging.getLogger(__name__)
@@ -53,7 +53,7 @@ async def _until_obtained(
     while True:
         try:
             return await obtain(client, clock, wish())
-        except (*FAILURES, RequestRefused) as error:
+        except failures(RequestRefused) as error:
             metrics.RENEWAL_ERRORS[kind].add()
             log.warning("no %s certificate yet, asking again in %.0f s: %s", kind, retry, error)
             await clock.sleep(retry)

@@ -18,7 +18,8 @@ from component_base.http2.channel import Http2Channel
 from component_base.pki import write_private
 from component_base.rpc import RpcError, renamed
 from kubeclient.agreements.devices import SLICES, NotCreatedYet, PodClaim, PodClaimStatus, claim_name
-from kubelet.api import FAILURES, Api
+from kubeclient.failures import failures
+from kubelet.api import Api
 from kubelet.devices.health import DeviceHealth
 from kubelet.machine import server_of
 from kubelet.pod import Container, Pod
@@ -107,7 +108,7 @@ class DeviceDrivers:
                         if one["spec"]["driver"] not in {driver.name for driver in self._by_socket.values()}:
                             await self._api.delete(f"{SLICES}/{one['metadata']['name']}")
                     self._doomed.pop(name, None)
-                except FAILURES as error:
+                except failures() as error:
                     about = name or "earlier drivers"
                     log.debug("cannot delete the ResourceSlices of %s, trying again: %s", about, error)
             await self._clock.sleep(PATIENCE / 6 if self._doomed else PATIENCE)

@@ -19,7 +19,8 @@ from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durations import parse_duration
 from component_base.programs import run_program
-from kubelet.api import FAILURES, Api
+from kubeclient.failures import failures
+from kubelet.api import Api
 from kubelet.images.credentials import (
     Credential,
     DockerConfig,
@@ -174,7 +175,7 @@ class NodeCredentials:
         try:
             async with turn:  # who had to wait finds the answer kept
                 return await self._ask(program, about, image, pod)
-        except (*FAILURES, ValueError) as error:
+        except failures(ValueError) as error:
             why = str(error) or f"no answer after {PATIENCE:.0f} s"
             log.error("credential provider %s, image %s of pod %s: %s", about.name, image, pod.full_name, why)
             return None

@@ -15,7 +15,8 @@ from component_base.listeners import listener
 from component_base.tasks import wait_at_most
 from kubeclient.agreements import host_ports
 from kubeclient.agreements.host_ports import FREE, QUESTION, Port
-from kubelet.api import FAILURES, Api, node_path
+from kubeclient.failures import failures
+from kubelet.api import Api, node_path
 from kubelet.pod import Pod
 from kubelet.sync.admit import host_ports_of
 
@@ -73,7 +74,7 @@ class HostPorts:
         annotations = {host_ports.annotation(port): text for port, text in changed.items()}
         try:
             await self._api.patch(node_path(self._node), {"metadata": {"annotations": annotations}})
-        except FAILURES as error:
+        except failures() as error:
             log.warning("cannot say which ports are free, trying again in %.0f s: %s", PERIOD, error)
             return
         # Remember the answers until the watch shows them: otherwise the same questions would be answered again at once.

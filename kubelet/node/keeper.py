@@ -8,9 +8,10 @@ from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.tasks import wait_at_most
 from kinds.parts.amounts import is_extended
+from kubeclient.failures import failures
 from kubeclient.informer import Informer
 from kubelet.agent import Agent
-from kubelet.api import FAILURES, Api, node_path
+from kubelet.api import Api, node_path
 from kubelet.cri.client import RuntimeFailure
 from kubelet.events import NORMAL, WARNING
 from kubelet.machine import read_disk
@@ -192,7 +193,7 @@ class NodeKeeper:
                 self._is_unsure = False
                 self.registered.set()
                 return
-            except (*FAILURES, RuntimeFailure) as error:
+            except failures(RuntimeFailure) as error:
                 self._is_unsure = False  # static pods start without an apiserver, too
                 await self._look()
                 log.warning("cannot register the node, retrying in %.1f s: %s", delay, error)
@@ -240,7 +241,7 @@ class NodeKeeper:
                 return
             patch = document.status_patch(status, self._stored)
             answer = await self._api.patch(node_path(self._settings.hostname, "status"), patch)
-        except (*FAILURES, RuntimeFailure) as error:
+        except failures(RuntimeFailure) as error:
             log.warning("cannot report the node's status: %s", error)
             return
         self._stored, self._written = answer["status"], int(answer["metadata"]["resourceVersion"])

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
-from kubelet.api import FAILURES, Api
+from kubeclient.failures import failures
+from kubelet.api import Api
 
 log = logging.getLogger(__name__)
 COLLECTION = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
@@ -29,7 +30,7 @@ class NodeLease:
                     # A hanging request must not use up the lease.
                     async with asyncio.timeout(min(self._seconds / 4, 10)):
                         await self.renew(uid)
-            except FAILURES as error:
+            except failures() as error:
                 why = str(error) or type(error).__name__
                 log.warning("cannot renew the node's lease, retrying in %.1f s: %s", delay, why)
                 self._lease = None

@@ -16,6 +16,7 @@ from msgspec import structs
 
 from component_base.shared_trees import remove_tree
 from component_base.tasks import spawn
+from kubeclient.failures import failures
 from kubelet import metrics
 from kubelet.containers.config import POD_GRACE, POD_NAME, POD_NAMESPACE, POD_UID
 from kubelet.containers.resources import is_critical
@@ -150,7 +151,7 @@ class PodFleet:
             self.grant_resizes()  # the node may offer more than before
             try:
                 await self._sweep()
-            except EXPECTED as error:
+            except failures(*EXPECTED) as error:
                 log.warning("housekeeping: %s", error)
             await self._parts.clock.sleep(HOUSEKEEPING)
 

@@ -3,12 +3,11 @@
 import asyncio
 import logging
 
-import httpx
-
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.tasks import spawn
+from kubeclient.failures import failures
 from kubelet.api import Api, pod_path
 from kubelet.pod import Pod, from_object
 from kubelet.sync.conditions import PASSING, is_own
@@ -145,7 +144,7 @@ class StatusPublisher:
                         self._sent = wanted
                     else:
                         delay = await self._pause(delay, error)
-                except (httpx.HTTPError, OSError) as error:
+                except failures() as error:
                     delay = await self._pause(delay, error)
         finally:
             self._idle.set()
@@ -161,6 +160,6 @@ class StatusPublisher:
         except StatusError as error:
             # For pods of other nodes and deleted pods, the node authorizer answers 403.
             return error.code in (403, 404)
-        except (httpx.HTTPError, OSError):
+        except failures():
             return False
         return bool(found["metadata"]["uid"] != self._uid)

@@ -22,7 +22,8 @@ from component_base.clock import Clock
 from component_base.linux import watched
 from component_base.tasks import wait_at_most
 from kinds.podspec import defaults
-from kubelet.api import FAILURES, Api, pod_path
+from kubeclient.failures import failures
+from kubelet.api import Api, pod_path
 from kubelet.pod import HASH_ANNOTATION, MIRROR_ANNOTATION, SOURCE_ANNOTATION, Pod, from_object
 
 log = logging.getLogger(__name__)
@@ -158,7 +159,7 @@ class StaticPods:
         collection = pod_path(meta["namespace"], meta["name"]).rpartition("/")[0]
         try:
             await self._api.create(collection, mirror_of(pod, self._node, self._node_uid()))
-        except FAILURES as error:
+        except failures() as error:
             if not isinstance(error, StatusError) or error.code != 409:
                 log.warning("the mirror of static pod %s cannot be made: %s", meta["name"], error)
 
@@ -171,5 +172,5 @@ class StaticPods:
                 continue
             try:
                 await self._api.delete(pod_path(meta.namespace, meta.name), {"gracePeriodSeconds": 0})
-            except FAILURES as error:
+            except failures() as error:
                 log.warning("the mirror %s cannot be deleted: %s", meta.name, error)

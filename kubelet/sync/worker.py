@@ -9,7 +9,6 @@ This module only determines the order of steps. Pure functions make the decision
 
 import asyncio
 import logging
-from contextlib import suppress
 from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
@@ -22,8 +21,9 @@ from component_base.clock import Clock
 from component_base.shared_trees import remove_tree
 from component_base.tasks import spawn, wait_at_most
 from component_base.troubles import Troubles
+from kubeclient.failures import failures, suppress_failures
 from kubelet import metrics
-from kubelet.api import FAILURES, node_path, pod_path
+from kubelet.api import node_path, pod_path
 from kubelet.backoff import Backoff
 from kubelet.containers.config import log_directory
 from kubelet.containers.resources import qos_class
@@ -50,8 +50,8 @@ from kubelet.volumes.payload import VolumeError
 
 log = logging.getLogger(__name__)
 _troubles = Troubles("pods")
-#: Errors that have an event of their own, or pass.
-EXPECTED = (RuntimeFailure, VolumeError, ClaimError, *FAILURES)
+#: Errors that have an event of their own, or pass, as those of the apiserver do.
+EXPECTED = (RuntimeFailure, VolumeError, ClaimError)
 RESYNC = 300.0
 RETRY = 2.0
 MAX_RETRY = 30.0
@@ -219,7 +219,7 @@ class PodWorker:
                 self._guard = None
 
     def _report(self, error: Exception) -> None:
-        if isinstance(error, EXPECTED):
+        if isinstance(error, failures(*EXPECTED)):
             log.warning("pod %s: %s: %s", self.pod.full_name, type(error).__name__, error)
             return
         _troubles.note(self.pod.full_name)
@@ -310,7 +310,7 @@ class PodWorker:
         parts = self._parts
         refusal, room = parts.admit(self.pod), None
         if refusal is not None and refusal.reason in ("NodeAffinity", "TaintToleration"):
-            with suppress(*FAILURES):  # the Node's change that let the pod come here may be heard of after the pod
+            with suppress_failures():  # the Node's change that let the pod come here may be heard of after the pod
                 parts.state.follow(await parts.api.get(node_path(parts.settings.hostname)))
             refusal = parts.admit(self.pod)
         if refusal is not None:

@@ -9,8 +9,9 @@ from component_base.clock import Clock
 from component_base.rpc import Code
 from component_base.tasks import wait_at_most
 from kubeclient.agreements.volumes import Amounts, storage
+from kubeclient.failures import failures
 from kubeclient.rest import MERGE
-from kubelet.api import FAILURES, Api
+from kubelet.api import Api
 from kubelet.events import NORMAL, WARNING, Events
 from kubelet.volumes import disks
 from kubelet.volumes.claims import ClaimedVolume
@@ -62,7 +63,7 @@ class Expander:
                     continue
                 try:
                     await self.look(name, record)
-                except FAILURES as error:
+                except failures() as error:
                     log.warning("cannot find out whether volume %s has grown: %s", name, error)
             known = held
             self._sizes = {name: size for name, size in self._sizes.items() if name in held}

@@ -19,7 +19,8 @@ from apimachinery import Obj, timestamps
 from apimachinery.selectors import from_label_selector
 from component_base.clock import Clock
 from component_base.rng import system_rng
-from kubelet.api import FAILURES, Api, node_path
+from kubeclient.failures import failures
+from kubelet.api import Api, node_path
 from kubelet.events import WARNING, Events, pod_reference
 from kubelet.objects import LateInformer, Wake
 from kubelet.pod import CertificateSource, Metadata, Pod, TokenSource, TrustBundleSource, View, Volume
@@ -105,7 +106,7 @@ class PodCertificates:
         if not known.asked and not known.refusal and now >= known.due:
             try:
                 await self._ask(pod, source, known)
-            except FAILURES as error:
+            except failures() as error:
                 if not known.chain:
                     raise
                 log.warning("pod %s keeps its certificate, which cannot be renewed yet: %s", pod.full_name, error)
@@ -242,7 +243,7 @@ class TokenStore:
             return known.text
         try:
             status = await new_token(self._api, pod, source.audience, source.expirationSeconds)
-        except FAILURES as error:
+        except failures() as error:
             if known is None:
                 raise
             log.warning("pod %s keeps its token, which cannot be renewed yet: %s", pod.full_name, error)

@@ -16,7 +16,8 @@ from component_base.clock import Clock
 from component_base.shared_trees import remove_tree
 from kubeclient.agreements import node_folders
 from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, ORDERS, PREFIX
-from kubelet.api import FAILURES, Api, node_path
+from kubeclient.failures import failures
+from kubelet.api import Api, node_path
 from kubelet.volumes.mounts import Mounts
 
 log = logging.getLogger(__name__)
@@ -69,7 +70,7 @@ class NodeFolders:
                     note = {"metadata": {"annotations": {PREFIX + name: answer}}}
                     await self._api.patch(node_path(self._node), note)
                     break
-            except FAILURES as error:
+            except failures() as error:
                 log.warning("cannot tell what became of volume %s, trying again in %.0f s: %s", name, RETRY, error)
             await self._clock.sleep(RETRY)
         self._busy.discard(name)

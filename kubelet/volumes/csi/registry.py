@@ -17,8 +17,9 @@ from component_base.linux import watched
 from component_base.rpc import RpcError
 from component_base.tasks import wait_at_most
 from kubeclient.agreements.volumes import CSI_DRIVERS, CsiDriver
+from kubeclient.failures import failures
 from kubeclient.informer import Informer, Source
-from kubelet.api import FAILURES, Api, node_path
+from kubelet.api import Api, node_path
 from kubelet.devices.claims import DeviceDrivers
 from kubelet.devices.plugins import DevicePlugins
 from kubelet.volumes.csi.driver import Driver
@@ -153,7 +154,7 @@ class Drivers:
         """Publishes what the driver now says about this node. Only logs why that is not possible."""
         try:
             await self._info.install(name, await self.find(name).node())
-        except (VolumeError, ValueError, *FAILURES) as error:
+        except failures(VolumeError, ValueError) as error:
             log.warning("cannot find out how many volumes of %s this node can have: %s", name, error)
 
     async def run(self) -> None:
@@ -167,7 +168,7 @@ class Drivers:
                     if not prepared:
                         await self._info.prepare()
                     prepared = True
-                except FAILURES as error:
+                except failures() as error:
                     log.warning("cannot make this node's CSINode: %s", error)
                 if await self._look() and prepared:
                     await self._wake.wait()
@@ -205,7 +206,7 @@ class Drivers:
                 await self._info.install(driver.name, await driver.node())
             answer = registration.RegistrationStatus(plugin_registered=not complaint, error=complaint)
             await channel.unary(_REGISTRATION, "NotifyRegistrationStatus", answer, timeout=TIMEOUT)
-        except (RpcError, VolumeError, ValueError, *FAILURES) as error:
+        except failures(RpcError, VolumeError, ValueError) as error:
             log.warning("cannot register the plugin at %s, trying again: %s", path, error)
             if driver is not None:
                 await driver.close()
@@ -229,7 +230,7 @@ class Drivers:
         if driver is not None and driver.name not in others:
             try:
                 await self._info.remove(driver.name)
-            except FAILURES as error:
+            except failures() as error:
                 log.warning("cannot take CSI driver %s off this node, trying again: %s", driver.name, error)
                 return False
             log.info("CSI driver %s is gone", driver.name)

@@ -65,13 +65,22 @@ async def test_slow_clients_several_clients_and_overlapping_requests_never_lead_
 
 
 @pytest.mark.parametrize(
-    ("cpus", "quota", "has"),
-    [(2, None, True), (2, "max 100000\n", True), (8, "50000 100000\n", False), (1, None, False)],
+    ("cpus", "file", "quota", "has"),
+    [
+        (2, "other.slice/cpu.max", "50000 100000", True),
+        (2, "system.slice/skiff.service/cpu.max", "max 100000", True),
+        (2, "cpu/cpu.cfs_quota_us", "-1", True),
+        (8, "cpu.max", "50000 100000", False),
+        (8, "system.slice/cpu.max", "50000 100000", False),
+        (8, "cpu/system.slice/skiff.service/cpu.cfs_quota_us", "50000", False),
+        (1, "cpu.max", "max 100000", False),
+    ],
 )
 def test_it_needs_a_processor_that_nobody_pays_for(
-    cpus: int, quota: str | None, has: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    cpus: int, file: str, quota: str, has: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(cpus)))
-    if quota is not None:
-        (tmp_path / "cpu.max").write_text(quota)
-    assert has_cpu_to_spare(tmp_path / "cpu.max") is has
+    (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / file).write_text(quota)
+    (tmp_path / "own").write_text("0::/system.slice/skiff.service\n")
+    assert has_cpu_to_spare(tmp_path, tmp_path / "own") is has

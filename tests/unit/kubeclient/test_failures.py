@@ -60,3 +60,15 @@ asyncio.run(main())
 def test_a_connection_that_ends_at_rest_does_not_import_httpx() -> None:
     found = subprocess.run([sys.executable, "-c", CLOSED], capture_output=True, text=True, check=True)
     assert found.stdout.split() == ["False"]
+
+
+FIRST_ERROR = """
+from component_base.late_httpx import httpx
+from kubeclient.failures import suppress_failures
+with suppress_failures():
+    raise httpx.ConnectError("nobody listens")
+"""
+
+
+def test_the_error_that_loads_httpx_is_suppressed_too() -> None:
+    subprocess.run([sys.executable, "-c", FIRST_ERROR], check=True)

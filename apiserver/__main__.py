@@ -2,8 +2,9 @@
 
 import gc
 
-# What is imported and read from the store stays: looking for garbage in it would take a fifth of the start.
-gc.set_threshold(100_000)
+# What is imported stays, and requests leave almost nothing that only the collector could free. With Python's threshold
+# of 700 it would take a fifth of the start; with 10,000, a twentieth of the time among 5000 nodes.
+gc.set_threshold(50_000)
 
 import asyncio
 import os
@@ -28,9 +29,6 @@ from serving.host import HttpsServer, listen
 STOP_SECONDS = 2.0
 #: The same for a further worker that the load no longer needs: shells go through it. A second signal ends it.
 LEAVE_SECONDS = 4 * 3600.0
-#: The garbage collector's threshold after loading. Requests leave almost nothing that only it could free, and those
-#: under way hold thousands of objects: with Python's 700, it would look at them several times in each turn of the loop.
-SERVING_THRESHOLD = 10_000
 
 
 async def serve(chosen: options.Options, worker: Worker, most: int, stop: asyncio.Event) -> int:
@@ -78,7 +76,6 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         await asyncio.wait([waiting, ready], return_when=asyncio.FIRST_COMPLETED)
         if not stop.is_set():
             gc.freeze()
-            gc.set_threshold(SERVING_THRESHOLD)
             which = "" if worker.is_alone else f" (worker {worker.index})"
             sys.stdout.write(f"apiserver: serving https://{authority(chosen.address, server.port)}{which}\n")
             sys.stdout.flush()

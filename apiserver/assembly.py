@@ -35,7 +35,7 @@ from apiserver.health import ApiserverHealth, Check, PostStart, logs_are_written
 from apiserver.kubernetes_service import KubernetesService
 from apiserver.openapi.serve import OpenApi
 from apiserver.options import Options
-from apiserver.ports import Authorizer, Connector
+from apiserver.ports import Authorizer
 from apiserver.presence import Presence
 from apiserver.proxy import options as proxy
 from apiserver.registry import metrics
@@ -155,7 +155,7 @@ class Assembly:
         self.app = dashboard.Front(api)
 
     def _core(self, signed: Tokens, authorizer: Authorizer, rng: Rng) -> Core:
-        registry = self._registry
+        registry, connectors, key = self._registry, self._proxies.connectors, ("services", "proxy")
         return Core(
             registry.catalog,
             registry.feed,
@@ -166,7 +166,7 @@ class Assembly:
             rng,
             traffic.Traffic(self._clock, registry.feed.times),
             answerers=dict(signed.answerers),
-            connectors=self._connectors(),
+            connectors=connectors | {key: dashboard.at_service(connectors[key], registry.objects)},
             components={
                 "controller-manager": https_probe(CONTROLLER_MANAGER_PORT),
                 "scheduler": https_probe(SCHEDULER_PORT),
@@ -177,10 +177,6 @@ class Assembly:
 
     async def _revisions(self, exchange: Exchange) -> None:
         await exchange.answer_object(200, {"marks": await old_revisions.marks(self._etcd, self._clock.now())})
-
-    def _connectors(self) -> dict[tuple[str, str], Connector]:
-        found, key = self._proxies.connectors, ("services", "proxy")
-        return found | {key: dashboard.at_service(found[key], self._registry.objects)}
 
     def _audited(self, values: Values) -> Callable[..., ApiServer]:
         """The server class; with an audit log if there is a policy for one."""

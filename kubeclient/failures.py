@@ -1,8 +1,7 @@
 """What requests to the apiserver can raise."""
 
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import AbstractContextManager
 from types import ModuleType
 
 from apimachinery.errors import StatusError
@@ -17,10 +16,8 @@ def failures(*others: type[Exception]) -> tuple[type[Exception], ...]:
     return (StatusError, OSError, *others, *([httpx.HTTPError] if type(httpx) is ModuleType else []))
 
 
-@contextmanager
-def suppress_failures() -> Iterator[None]:
+class SuppressFailures(AbstractContextManager["SuppressFailures"]):
     """`contextlib.suppress` would ask for them too early, and let the first error of httpx through."""
-    try:
-        yield
-    except failures():
-        return
+
+    def __exit__(self, kind: object, error: object, trace: object) -> bool:
+        return isinstance(error, failures())

@@ -18,7 +18,7 @@ from component_base.tallies import Counter, Durations, Gauge
 from component_base.tasks import spawn, wait_at_most
 from component_base.troubles import Troubles
 from kubeclient.agreements.devices import ResourceClaim
-from kubeclient.failures import failures, suppress_failures
+from kubeclient.failures import SuppressFailures, failures
 from kubeclient.informer import Informer, Informers
 from kubeclient.views import Namespace
 from scheduler import preemption, queue
@@ -363,7 +363,7 @@ class SchedulerService:
     async def _forget(self, devices: Sequence[Reservation]) -> None:
         """Claims may have got them nevertheless: nobody else can, before the watch has shown all that was written."""
         while True:
-            with suppress_failures():
+            with SuppressFailures():
                 for path, _, name in (one.claim.path.rpartition("/") for one in devices):
                     # The apiserver chooses the name of a claim for extended resources.
                     found = await self._cluster.read(f"{path}?fieldSelector=metadata.name={name}" if name else path)
@@ -373,7 +373,7 @@ class SchedulerService:
         self._device_state.forget(devices)
 
     async def _nominate_in_api(self, pod: PodInfo, node: str) -> None:
-        with suppress_failures():  # only others would miss it
+        with SuppressFailures():  # only others would miss it
             await self._cluster.nominate(pod.pod, node)
 
     async def _until_usable(self, pod: PodInfo, claims: Sequence[ResourceClaim], node: str) -> None:
@@ -406,5 +406,5 @@ class SchedulerService:
         self._volumes.check(bindings, self.cache.table, node)
 
     async def _release(self, claim: ResourceClaim) -> None:
-        with suppress_failures():  # the pod's next decision tries again
+        with SuppressFailures():  # the pod's next decision tries again
             await self._cluster.release_devices(claim)

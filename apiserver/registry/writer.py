@@ -254,17 +254,18 @@ class Writer:
         if entry is None:
             entry = await self.latest(info, namespace, name)
         for _ in range(_SWAP_TRIES):
-            refused: StatusError | None = None
             try:
-                if (written := await attempt(entry)) is not None:
-                    return written
-            except StatusError as error:
+                written = await attempt(entry)
+            except StatusError:  # in a variable, it would keep this frame and all objects for the garbage collector
                 if is_from_store or entry is None:
                     raise
-                refused = error
-            latest = await self.latest(info, namespace, name)
-            if refused is not None and entry is not None and latest is not None and latest.revision == entry.revision:
-                raise refused
+                latest = await self.latest(info, namespace, name)
+                if latest is not None and latest.revision == entry.revision:
+                    raise
+            else:
+                if written is not None:
+                    return written
+                latest = await self.latest(info, namespace, name)
             entry, is_from_store = latest, True
         raise errors.modified(info.plural, info.group, name)
 

@@ -124,12 +124,8 @@ class Feed:
             hub.close()
         self._loading.pop(key, None)
         cache = self._caches.pop(key, None)
-        if cache is not None:
-            left = tuple(one for one in self._routes[cache.prefix] if one is not cache)
-            if left:
-                self._routes[cache.prefix] = left
-            else:
-                del self._routes[cache.prefix]
+        if cache is not None and (left := tuple(one for one in self._routes.pop(cache.prefix) if one is not cache)):
+            self._routes[cache.prefix] = left
 
     async def prepared(self, info: ResourceInfo) -> None:
         """Waits until the cache of a custom resource is filled: it is made only with the first request."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Hashable, Iterable
+from itertools import chain
 from typing import Protocol
 
 from apiserver.storage import encoding
@@ -142,18 +143,12 @@ class WatchGroup:
         kind, entry = (change.type, change.entry) if self._everything else self._seen(change)
         if not kind or change.revision <= self._after:
             return
-        following: bytes | None = None
-        beginning: bytes | None = None
+        rendered: dict[bool, bytes] = {}
         for watcher in self.watchers:
-            if watcher.first:
-                if beginning is None:
-                    beginning = self._render(kind, entry, True)
-                watcher.first = False
-                watcher.push(beginning)
-            else:
-                if following is None:
-                    following = self._render(kind, entry, False)
-                watcher.push(following)
+            first, watcher.first = watcher.first, False
+            if first not in rendered:
+                rendered[first] = self._render(kind, entry, first)
+            watcher.push(rendered[first])
 
     def _seen(self, change: Change) -> tuple[str, CacheEntry]:
         """The type of the event in this view, "" if there is none, and its object."""
@@ -171,12 +166,8 @@ class WatchGroup:
         self, watcher: Watcher, entries: Iterable[CacheEntry], changes: Iterable[Change] = ()
     ) -> Iterable[bytes]:
         """Encodes the matching part of a state, or of past changes, for a new watch."""
-        for entry in entries:
-            if self._everything or self._matches(entry):
-                first, watcher.first = watcher.first, False
-                yield self._render(ADDED, entry, first)
-        for change in changes:
-            kind, entry = self._seen(change)
+        present = ((ADDED, entry) for entry in entries if self._everything or self._matches(entry))
+        for kind, entry in chain(present, map(self._seen, changes)):
             if kind:
                 first, watcher.first = watcher.first, False
                 yield self._render(kind, entry, first)
@@ -224,13 +215,9 @@ class WatchHub:
         entry, previous = change.entry, change.previous
         for (kind, name), groups in self._hinted.items():
             value = entry.hinted(kind, name)
-            for group in groups.get(value, ()) if value is not None else ():
-                group.hear(change)
-            if previous is None:
-                continue
-            before = previous.hinted(kind, name)
-            if before is not None and before != value:
-                for group in groups.get(before, ()):
+            before = value if previous is None else previous.hinted(kind, name)
+            for one in (value,) if before == value else (value, before):
+                for group in groups.get(one, ()) if one is not None else ():
                     group.hear(change)
 
     def leave(self, view: Hashable, watcher: Watcher) -> None:

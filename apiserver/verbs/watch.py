@@ -70,15 +70,10 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     watcher = Watcher(core.feed.beat, exchange.sink if packed is None else None)
     view = (namespace, after, *chosen.texts, *renderer.view)
 
-    def make() -> WatchGroup:
-        if namespace and matches is not None:
-            return WatchGroup(
-                lambda entry: entry.namespace == namespace and matches(entry), renderer.event, after=after
-            )
-        if namespace:
-            return WatchGroup(lambda entry: entry.namespace == namespace, renderer.event, after=after)
-        return WatchGroup(matches or (lambda entry: True), renderer.event, everything=matches is None, after=after)
+    def sees(entry: CacheEntry) -> bool:
+        return (not namespace or entry.namespace == namespace) and (matches is None or matches(entry))
 
+    make = partial(WatchGroup, sees, renderer.event, everything=not namespace and matches is None, after=after)
     hint = chosen.hint or (("field", "metadata.namespace", namespace) if namespace else None)
     group = hub.join(view, make, watcher, hint)
     past = chunks(group.initial(watcher, entries, changes))

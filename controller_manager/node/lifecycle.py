@@ -16,7 +16,7 @@ from component_base.clock import Clock
 from controller_manager.node.zones import Evictions, Rates
 from controller_manager.views import Condition, Lease, Node, Pod, Taint, by_node, condition, is_true
 from kubeclient.events import reference_to
-from kubeclient.failures import suppress_failures
+from kubeclient.failures import SuppressFailures
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Action, Batches, Event, Patch, Plan
 from kubeclient.rest import MERGE, STRATEGIC, RestClient
@@ -105,7 +105,7 @@ class NodeLifecycleController(Controller):
         if left < -self._grace / 2:  # it is noticed so late if this process was paused, and nodes may have been, too
             self._heard[key].at = self._clock.monotonic()
             return
-        with suppress_failures():  # without an answer, what is known counts
+        with SuppressFailures():  # without an answer, what is known counts
             lease = await self._client.get(f"/apis/coordination.k8s.io/v1/namespaces/{LEASES}/leases/{key}")
             self._is_renewed(key, lease["spec"].get("renewTime"))
 

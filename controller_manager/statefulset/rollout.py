@@ -130,15 +130,12 @@ def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves
     # Upstream's controller rounds down, although the field's description says up.
     limit = max(scaled(strategy.maxUnavailable if strategy else 1, found.spec.replicas, round_up=False), 1)
     room = max(limit - sum(not view.available(pod) for pod in replicas), 0)
-    outdated = [pod for pod in reversed(replicas[found.partition :]) if pod is not None and _is_outdated(view, pod)]
+    staying = [pod for pod in reversed(replicas[found.partition :]) if pod and pod.metadata.deletionTimestamp is None]
+    outdated = [pod for pod in staying if revision_of(pod) != view.update]
     if not view.in_order:  # those that are down anyway cost nothing
         result.delete += [pod for pod in outdated if not view.available(pod)]
         outdated = [pod for pod in outdated if view.available(pod)]
     result.delete += outdated[:room]
-
-
-def _is_outdated(view: StatefulRollout, pod: Pod) -> bool:
-    return revision_of(pod) != view.update and pod.metadata.deletionTimestamp is None
 
 
 def status(view: StatefulRollout, pods: Sequence[Pod], collisions: int) -> StatefulSetStatus:

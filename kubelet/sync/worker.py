@@ -21,7 +21,7 @@ from component_base.clock import Clock
 from component_base.shared_trees import remove_tree
 from component_base.tasks import spawn, wait_at_most
 from component_base.troubles import Troubles
-from kubeclient.failures import failures, suppress_failures
+from kubeclient.failures import SuppressFailures, failures
 from kubelet import metrics
 from kubelet.api import node_path, pod_path
 from kubelet.backoff import Backoff
@@ -310,7 +310,7 @@ class PodWorker:
         parts = self._parts
         refusal, room = parts.admit(self.pod), None
         if refusal is not None and refusal.reason in ("NodeAffinity", "TaintToleration"):
-            with suppress_failures():  # the Node's change that let the pod come here may be heard of after the pod
+            with SuppressFailures():  # the Node's change that let the pod come here may be heard of after the pod
                 parts.state.follow(await parts.api.get(node_path(parts.settings.hostname)))
             refusal = parts.admit(self.pod)
         if refusal is not None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+from contextlib import suppress
 from types import SimpleNamespace
 from typing import Any
 
@@ -497,6 +498,25 @@ async def test_a_taken_name_is_that_of_the_stored_object(dry_run: bool) -> None:
     writer = Writer(Feed(unused, ManualClock()), store, ManualClock(), seeded(1))
     with pytest.raises(errors.StatusError, match='object is being deleted: configmaps "x" already exists'):
         await writer.create(require("v1", "configmaps"), body, Write(dry_run=dry_run))
+
+
+async def test_a_refused_update_leaves_nothing_for_the_garbage_collector() -> None:
+    """It runs seldom, and each such request would keep copies of its object until then."""
+
+    async def latest(key: str) -> KeyValue:
+        return KeyValue(key.encode(), value("x"), 1)
+
+    async def change(old: dict[str, Any]) -> None:
+        raise errors.modified("configmaps", "", "x")
+
+    cache, info = loaded("x"), require("v1", "configmaps")
+    feed: Any = SimpleNamespace(cache=lambda _: cache)
+    store: Any = SimpleNamespace(latest=latest)
+    writer = Writer(feed, store, ManualClock(), seeded(1))
+    gc.collect()
+    with suppress(errors.StatusError):
+        await writer.update(info, "a", "x", change, Write())
+    assert gc.collect() == 0
 
 
 async def test_who_changes_nothing_gets_the_newest_state() -> None:

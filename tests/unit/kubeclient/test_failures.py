@@ -64,8 +64,8 @@ def test_a_connection_that_ends_at_rest_does_not_import_httpx() -> None:
 
 FIRST_ERROR = """
 from component_base.late_httpx import httpx
-from kubeclient.failures import suppress_failures
-with suppress_failures():
+from kubeclient.failures import SuppressFailures
+with SuppressFailures():
     raise httpx.ConnectError("nobody listens")
 """
 

@@ -83,6 +83,13 @@ class Objects:
             return ""
         return answer.decode("utf-8", "replace")
 
+    async def find_all(self, what: str, namespace: str, labels: str) -> list[Obj]:
+        """`what` is for example `pods`. An empty `namespace` means all namespaces."""
+        resource = await self._named(what)
+        found = await self._client.get(resource.path(namespace), {"labelSelector": labels} if labels else None)
+        head = {"apiVersion": resource.api_version, "kind": resource.kind}
+        return [{**head, **item} for item in found.get("items") or ()]
+
     async def patch(self, what: str, change: Obj, namespace: str, subresource: str) -> Obj:
         """A JSON merge patch (RFC 7396)."""
         path = await self._path(what, namespace)

@@ -21,7 +21,7 @@ class ObjectRefused(Exception):
 
 
 class Objects:
-    """Arguments and answers are JSON. All methods raise StatusError or Refused."""
+    """`skiff.testing` calls methods by name. Arguments and answers are JSON; errors StatusError or ObjectRefused."""
 
     def __init__(self, client: RestClient, owner: str) -> None:
         """`owner` is the field manager of all writes."""

@@ -15,6 +15,7 @@ import select
 import signal
 import socket
 import sys
+import traceback
 from collections.abc import Coroutine
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -44,7 +45,6 @@ else:
     kubelets = lazily("solo.kubelets")
     usage = lazily("solo.usage")
 
-log = logging.getLogger(__name__)
 #: A test may apply large files.
 LONGEST_LINE = 64 * 1024 * 1024
 
@@ -120,7 +120,7 @@ class Original:
         except ConnectionError:
             pass  # the test has ended without waiting for the answer
         except BaseException:
-            log.exception("a cluster ends because of an error it did not expect")
+            traceback.print_exc()  # the test shows it; the log would end with this process
         finally:
             os._exit(status)  # a normal exit would remove files of the original process
 

@@ -72,7 +72,7 @@ class Cluster:
 
     def __init__(self, connection: socket.socket, folder: Path) -> None:
         """Returns when the cluster is ready. Its kubeconfig is written to `folder`."""
-        self._stream = connection.makefile("rwb")
+        self._stream = connection.makefile("rb")
         self._connection = connection
         self._lock = threading.Lock()
         self._checks: list[operators.Check] = []
@@ -334,8 +334,7 @@ class Cluster:
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
         with self._lock:
-            self._stream.write(json.dumps([method, arguments]).encode() + b"\n")
-            self._stream.flush()
+            self._connection.sendall(json.dumps([method, arguments]).encode() + b"\n")
             line = self._stream.readline()
         if not line:
             raise ClusterError("the cluster has ended")

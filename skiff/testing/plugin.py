@@ -84,6 +84,6 @@ def pytest_runtest_makereport(
     if call.when == "call" and report.failed and (made := item.stash.get(_CLUSTER, None)) is not None:
         try:
             report.sections.append(("the cluster", made.report()))
-        except (ClusterError, OSError) as error:
-            report.sections.append(("the cluster", f"cannot tell anything: {error}"))
+        except (ClusterError, OSError):
+            report.sections.append(("the cluster has ended", _host(item.config).last_words()))
     return report

@@ -54,3 +54,11 @@ def test_the_first_cluster_waits_for_few_modules(tmp_path: Path, monkeypatch: py
     assert len(imported) < MOST_MODULES
     unwanted = {"apimachinery.cel.environment", "click", "httpx", "jwt", "numpy"}
     assert not unwanted & imported
+
+
+def test_a_cluster_that_ends_of_a_fault_says_why(tmp_path: Path) -> None:
+    (tmp_path / "test_fault.py").write_text("def test_fault(cluster):\n    cluster._call('no_such_call')\n")
+    command = [sys.executable, "-m", "pytest", "-q", "--tb=short"]
+    said = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False).stdout
+    assert "has no attribute 'no_such_call'" in said
+    assert said.splitlines()[-1].startswith("1 failed in"), "closing it is no second error"

@@ -119,8 +119,8 @@ class Original:
             status = 0
         except ConnectionError:
             pass  # the test has ended without waiting for the answer
-        except BaseException:
-            traceback.print_exc()  # the test shows it; the log would end with this process
+        except BaseException:  # noqa: BLE001 - the test shows it; the log would end with this process
+            traceback.print_exc()
         finally:
             os._exit(status)  # a normal exit would remove files of the original process
 

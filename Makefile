@@ -142,7 +142,7 @@ bench-idle: .venv/.ready          ## CPU, memory and disk (as root) of a control
 	$(PY) -m bench idle $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-store: compiled            ## our store beside etcd (Debian's, or in the folder UPSTREAM), 1 and 3 members, ratios and budgets (5 minutes)
-	$(PY) -m bench store --keys 200000 $(if $(UPSTREAM),--beside $(UPSTREAM))
+	$(PY) -m bench store $(if $(UPSTREAM),--beside $(UPSTREAM))
 
 bench-large: .venv/.ready         ## requests, pods and services with NODES (500 1000 2000) played nodes, each with its Lease, its watch, and PODS lasting pods; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
 	$(PY) -m bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(UPSTREAM),--upstream $(UPSTREAM))

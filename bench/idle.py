@@ -6,6 +6,7 @@ share of one core over a minute; memory is the processes' proportional share (PS
 the disk in an hour at this rate, with the file system's journal, and how often it is flushed.
 """
 
+import asyncio
 import os
 import tempfile
 import threading
@@ -19,7 +20,6 @@ from bench.disk import Disk, mounted
 from bench.plane import Plane, started
 from bench.soak import use
 from component_base.clock import SystemClock
-from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubelet.node.lease import NodeLease
 
@@ -38,13 +38,15 @@ def look(plane: Plane, disk: Disk | None) -> tuple[float, float, float, float]:
     return spent / seconds * 100, sum(plane.memory().values()), size / seconds * 0.0036, flushes / seconds * 3600
 
 
-async def beat(config: KubeConfig) -> None:
-    """For ever: a node's kubelet renews its Lease."""
-    async with RestClient(config) as client:
+async def beat(plane: Plane) -> None:
+    """Until the apiserver ends, a node's kubelet renews its Lease."""
+    async with RestClient(plane.config) as client:
         ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "status": {"conditions": [ready]}}
         uid = (await client.create("/api/v1/nodes", node))["metadata"]["uid"]
-        await NodeLease(client, SystemClock(), "n", 80).run(lambda: uid)
+        renewing = asyncio.create_task(NodeLease(client, SystemClock(), "n", 80).run(lambda: uid))
+        await asyncio.to_thread(plane.server.process.wait)
+        renewing.cancel()
 
 
 def main() -> None:
@@ -56,7 +58,7 @@ def main() -> None:
             with started(upstream, elects=True) as plane:
                 tempfile.tempdir = None
                 plane.start_scheduler()
-                threading.Thread(target=lambda: uvloop.run(beat(plane.config)), daemon=True).start()
+                threading.Thread(target=lambda: uvloop.run(beat(plane)), daemon=True).start()
                 time.sleep(REST_SECONDS / 3)
                 fresh = look(plane, disk)
                 for _ in range(3):

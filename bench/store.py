@@ -2,7 +2,7 @@
 
 Both are started anew in a temporary folder and loaded by the same generator in turns, a short while each and several
 times over, so that what else the machine does falls on both. It prints operations per second (the median of the turns)
-and the ratio ours/etcd beside the budget for it. With `--keys`, it then fills both with so many keys and measures what
+and the ratio ours/etcd beside the budget for it. Then it fills two new stores with `--keys` keys and measures what
 they cost: memory, a restart, and syncs while nobody asks for anything. The generator is Python and takes a core of its
 own: on two cores ratios mean more than rates, and where answers are large (lists) it limits both.
 """
@@ -177,33 +177,30 @@ def row(name: str, etcd: float, ours: float, budget: float = 0.0) -> None:
     print(f"{name:28}{etcd:10.1f}{ours:10.1f}{ratio:8.2f}{wanted}", flush=True)
 
 
-async def measure(stores: Sequence[Store], seconds: float, members: int, keys: int) -> None:
+async def measure(stores: Sequence[Store], what: Callable[[Sequence[Store]], Awaitable[None]]) -> None:
     for store in stores:
         store.start()
     try:
-        for store in stores:
-            await store.ready()
-            for number in range(500):
-                await put(store.channels[0], number)
-        print(f"{f'{members} member(s)':28}{'etcd':>10}{'ours':>10}{'ratio':>8}{'budget':>8}")
-        for name, (load, *budgets) in LOADS.items():
-            found: dict[str, list[float]] = {store.kind: [] for store in stores}
-            for _ in range(TURNS):
-                for store in stores:
-                    await lead_by_first(store)
-                    found[store.kind].append(await load(store, seconds))
-            etcd, ours = (statistics.median(found[kind]) for kind in ("etcd", "ours"))
-            row(name, etcd, ours, budgets[members > 1])
-        row("resident MB per member", *(store.resident_megabytes() for store in stores))
-        if keys:
-            await measure_upkeep(stores, keys)
+        await asyncio.gather(*(store.ready() for store in stores))
+        await what(stores)
     finally:
-        for store in stores:
-            await store.stop()
+        await asyncio.gather(*(store.stop() for store in stores))
+
+
+async def measure_loads(stores: Sequence[Store], seconds: float, members: int) -> None:
+    await asyncio.gather(*(put(store.channels[0], number) for store in stores for number in range(500)))
+    print(f"{f'{members} member(s)':28}{'etcd':>10}{'ours':>10}{'ratio':>8}{'budget':>8}")
+    for name, (load, *budgets) in LOADS.items():
+        found: dict[str, list[float]] = {store.kind: [] for store in stores}
+        for store in [*stores] * TURNS:
+            await lead_by_first(store)
+            found[store.kind].append(await load(store, seconds))
+        row(name, statistics.median(found["etcd"]), statistics.median(found["ours"]), budgets[members > 1])
+    row("MB per member after these", *(store.resident_megabytes() for store in stores))
 
 
 async def measure_upkeep(stores: Sequence[Store], keys: int) -> None:
-    """What so many keys of 1 KB cost. Smaller is better here."""
+    """What so many keys of 1 KB cost; smaller is better. Needs new stores: loads leave more in the faster one."""
     memory, restart, idle = [], [], []
     for store in stores:
         before = store.resident_megabytes()
@@ -236,11 +233,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--members", type=int, nargs="*", default=[1, 3], help="sizes of the clusters to compare")
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one turn")
-    parser.add_argument("--keys", type=int, default=0, help="keys to measure memory and restart with, such as 200000")
+    parser.add_argument("--keys", type=int, default=200_000, help="keys to measure memory and restart with")
     parser.add_argument("--beside", type=Path, default=Path("/usr/bin"), metavar="FOLDER", help="where etcd is")
     arguments = parser.parse_args()
     commands = {"etcd": (str(arguments.beside.resolve() / "etcd"),), "ours": OURS}
-    for members in arguments.members:
+    runs = [(n, partial(measure_loads, seconds=arguments.seconds, members=n)) for n in arguments.members]
+    for members, what in [*runs, (1, partial(measure_upkeep, keys=arguments.keys))]:
         with tempfile.TemporaryDirectory() as folder:
             stores = [Store(kind, command, members, Path(folder)) for kind, command in commands.items()]
-            uvloop.run(measure(stores, arguments.seconds, members, arguments.keys if members == 1 else 0))
+            uvloop.run(measure(stores, what))

@@ -810,6 +810,14 @@
   - fields: ['body, items']  # a change of the count is one more event
     kind: HorizontalPodAutoscaler
     sent: 'watch=1.*as='
+  - fields: ['body.details.causes, items']  # the client's count is replaced, not judged
+    kind: HorizontalPodAutoscaler
+    theirs: metadata.generation
+- reason: 'templates need the reference of an image volume since 1.37, as pods do (135989)'
+  where:
+  - fields: [status]
+    upstream: '201'
+    ours: 'image.reference: Required value'
 - reason: 'claims say since when no pod uses them since 1.37 (139620)'
   where:
   - fields: [PersistentVolumeClaim.status.conditions, 'PersistentVolumeClaim[].status.conditions']

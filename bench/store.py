@@ -233,12 +233,12 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--members", type=int, nargs="*", default=[1, 3], help="sizes of the clusters to compare")
     parser.add_argument("--seconds", type=float, default=2.0, help="length of one turn")
-    parser.add_argument("--keys", type=int, default=200_000, help="keys to measure memory and restart with")
+    parser.add_argument("--keys", type=int, default=200_000, help="keys to measure memory and restart with; 0: none")
     parser.add_argument("--beside", type=Path, default=Path("/usr/bin"), metavar="FOLDER", help="where etcd is")
     arguments = parser.parse_args()
     commands = {"etcd": (str(arguments.beside.resolve() / "etcd"),), "ours": OURS}
     runs = [(n, partial(measure_loads, seconds=arguments.seconds, members=n)) for n in arguments.members]
-    for members, what in [*runs, (1, partial(measure_upkeep, keys=arguments.keys))]:
+    for members, what in [*runs, (1, partial(measure_upkeep, keys=arguments.keys))] if arguments.keys else runs:
         with tempfile.TemporaryDirectory() as folder:
             stores = [Store(kind, command, members, Path(folder)) for kind, command in commands.items()]
             uvloop.run(measure(stores, what))

@@ -15,12 +15,13 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
-from component_base.lazy import lazily
+from component_base.lazy import by_parts, lazily
 
 if TYPE_CHECKING:
-    import jwt
+    from jwt import api_jws, api_jwt, exceptions
 else:
-    jwt = lazily("jwt")  # loads Python's HTTP clients, which takes a while
+    by_parts("jwt")  # as a whole it loads Python's HTTP clients
+    api_jws, api_jwt, exceptions = lazily("jwt.api_jws"), lazily("jwt.api_jwt"), lazily("jwt.exceptions")
 
 PublicKey = rsa.RSAPublicKey | ec.EllipticCurvePublicKey
 PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey
@@ -39,7 +40,7 @@ class VerificationKey:
 
     def as_object(self) -> dict[str, Any]:
         """A JSON Web Key (RFC 7517)."""
-        found = {**jwt.get_algorithm_by_name(self.algorithm).to_jwk(self.key, as_dict=True), "use": "sig"}
+        found = {**api_jws.get_algorithm_by_name(self.algorithm).to_jwk(self.key, as_dict=True), "use": "sig"}
         found.pop("key_ops", None)  # says the same as `use`
         return {**found, "kid": self.key_id, "alg": self.algorithm}
 
@@ -69,14 +70,14 @@ def algorithm(key: object) -> str:
 
 
 def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
-    return jwt.encode(dict(claims), key, algorithm(key), {"kid": key_id(key.public_key()), "typ": None})
+    return api_jwt.encode(dict(claims), key, algorithm(key), {"kid": key_id(key.public_key()), "typ": None})
 
 
 def parse(token: str) -> Unverified | None:
     """None if the text is not a JWS in compact form whose parts are JSON objects."""
     try:
-        found = jwt.decode_complete(token, options={"verify_signature": False})
-    except jwt.InvalidTokenError:
+        found = api_jwt.decode_complete(token, options={"verify_signature": False})
+    except exceptions.InvalidTokenError:
         return None
     return Unverified(found["header"], found["payload"], token.rpartition(".")[0].encode(), found["signature"])
 
@@ -85,7 +86,7 @@ def is_signed(token: Unverified, key: Any, algorithm: str) -> bool:
     """Whether the key made the signature; `algorithm` is one that fits the key."""
     if token.header.get("alg") != algorithm:
         return False
-    return bool(jwt.get_algorithm_by_name(algorithm).verify(token.signed, key, token.signature))
+    return bool(api_jws.get_algorithm_by_name(algorithm).verify(token.signed, key, token.signature))
 
 
 def verified(token: Unverified, keys: Sequence[VerificationKey]) -> bool:

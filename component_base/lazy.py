@@ -23,4 +23,24 @@ def lazily(name: str) -> ModuleType:
     module = importlib.util.module_from_spec(spec)
     sys.modules[name] = module
     spec.loader.exec_module(module)
+    if spec.parent not in ("", name):  # as `import` does
+        setattr(sys.modules[spec.parent], name.rpartition(".")[2], module)
     return module
+
+
+def by_parts(package: str) -> None:
+    """Lets a package's modules be imported without its `__init__`, which runs when one of its own names is first read.
+
+    For libraries whose `__init__` imports much that we never use. Does nothing if the package is imported already.
+    """
+    spec = None if package in sys.modules else importlib.util.find_spec(package)
+    if spec is None or (loader := spec.loader) is None:
+        return
+    module = sys.modules[package] = importlib.util.module_from_spec(spec)
+
+    def whole(name: str) -> object:
+        del module.__getattr__
+        loader.exec_module(module)
+        return getattr(module, name)
+
+    vars(module)["__getattr__"] = whole

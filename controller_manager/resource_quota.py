@@ -19,7 +19,6 @@ from apimachinery.resources import ResourceInfo
 from controller_manager.views import Pod, ResourceQuota, Service
 from kinds.core import quota
 from kinds.podspec.resources import Amounts, add
-from kinds.resources import RESOURCES
 from kubeclient import discovery
 from kubeclient.agreements.devices import DEVICE_CLASSES
 from kubeclient.agreements.volumes import CLAIMS, Claim
@@ -131,6 +130,8 @@ class ResourceQuotaController(Syncer):
 
 def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
     """The kinds to which a name in `hard` applies, each in one version."""
+    from kinds.resources import RESOURCES  # 2 MB, which clusters without quotas save
+
     found: dict[tuple[str, str], ResourceInfo] = {}
     for info in RESOURCES:
         key = (info.group, info.plural)

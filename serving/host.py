@@ -14,6 +14,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any
 
+import uvicorn
 from uvicorn.config import Config
 
 from component_base.clock import Clock, SystemClock
@@ -80,6 +81,7 @@ class HttpServer:
             timeout_keep_alive=KEEP_ALIVE_SECONDS,
             limit_concurrency=self._max_connections,
         )
+        vars(uvicorn)["Config"] = Config  # `load` asks the package for it, which would import all of that
         config.load()
         loop = asyncio.get_running_loop()
         return lambda: ServiceProtocol(config, self._state, {}, loop)

@@ -136,7 +136,8 @@ def troubles(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, s
         state, before = one.get("state") or {}, (one.get("lastState") or {}).get("terminated") or {}
         ended, waiting = state.get("terminated") or before, state.get("waiting") or {}
         has_run = has_run or "running" in state or bool(ended)
-        is_over = "running" in state and now - timestamps.parse_or(before.get("finishedAt"), 0) > RECENT
+        is_lost = before.get("reason", "").endswith("Unknown")  # with its node, which is not the container's fault
+        is_over = "running" in state and (is_lost or now - timestamps.parse_or(before.get("finishedAt"), 0) > RECENT)
         if waiting.get("message") and waiting["reason"] != "CrashLoopBackOff":
             found.append((f"{waiting['reason']}: {waiting['message']}", one["name"]))
         elif ended and not is_over and (ended["exitCode"] or ended is before):

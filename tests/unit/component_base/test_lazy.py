@@ -25,6 +25,22 @@ def test_it_runs_when_it_is_used() -> None:
     subprocess.run([sys.executable, "-c", LATE], check=True)
 
 
+def test_a_package_that_was_imported_by_parts_is_whole_for_others() -> None:
+    """`skiff.testing` lives in its users' programs, which may use the same libraries."""
+    program = """
+import asyncio, sys, serving.host, component_base.jwt
+async def serve():
+    serving.host.HttpServer(print, "", 0).protocols()()
+asyncio.run(serve())
+assert component_base.jwt.parse("no token") is None
+assert not {"uvicorn.main", "jwt.jwks_client"} & set(sys.modules)
+import jwt
+from uvicorn import run
+assert callable(run) and jwt.exceptions.PyJWTError is jwt.PyJWTError and jwt.PyJWKClient and not hasattr(jwt, "none")
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
 def test_there_must_be_one() -> None:
     with pytest.raises(ModuleNotFoundError):
         lazily("no_such_module_anywhere")

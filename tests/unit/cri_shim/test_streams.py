@@ -18,6 +18,8 @@ from hypothesis import strategies as st
 from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
+from component_base.rpc import Code, RpcError
+from cri_shim.containerd.commands import ContainerdCommands
 from cri_shim.containers.processes import Collected, Processes
 from cri_shim.core import BACKLOG, EventFeed
 from cri_shim.groups import task_group
@@ -444,3 +446,18 @@ async def test_early_output_waits_until_the_client_listens(tmp_path: Path, monke
     record.finished_at = 2  # a short command ends meanwhile
     spoken.set()
     assert (await attach, bytes(heard.data)) == (0, b"short\n")
+
+
+async def test_a_container_may_end_before_its_input() -> None:
+    """That is no error, after which `kubectl run -i` would print the log, and so all output twice."""
+
+    async def close_stdin(container_id: str) -> None:
+        raise RpcError(Code.NOT_FOUND, "no running task found")
+
+    async def at_its_end() -> bytes:
+        return b""
+
+    ended: Any = SimpleNamespace(close_stdin=close_stdin)
+    io: Any = SimpleNamespace(close_stdin=lambda: None)
+    config = cri.ContainerConfig(stdin=True, stdin_once=True)
+    await ContainerdCommands(ended, ended)._attach_stdin("c", io, config, CommandChannels(stdin=at_its_end))

@@ -110,6 +110,13 @@ def test_restarts_are_forgiven_after_a_while() -> None:
     assert "exit code 1" in cause(again("02:55"))
 
 
+@pytest.mark.parametrize(("code", "reason"), [(255, "Unknown"), (137, "ContainerStatusUnknown")])
+def test_a_container_that_stopped_with_its_node_has_not_crashed(code: int, reason: str) -> None:
+    again = pod({"state": {"running": {}}, "lastState": ended(code, reason)}, is_ready=True)
+    assert causes.troubles(again, (), NOW) == []
+    assert cause(pod(crashing(code, reason))).startswith("container web was lost when node n1 or its runtime stopped")
+
+
 def node(name: str, cpu: str = "4", taint: str = "", **labels: str) -> dict[str, Any]:
     spec = {"taints": [{"key": taint, "effect": "NoSchedule"}]} if taint else {}
     images = [{"names": [f"docker.io/library/shop:{name[1:]}"]}]

@@ -154,6 +154,8 @@ async def lasting(load: Load, client: RestClient, nodes: int, each: int) -> None
             path = f"/api/v1/namespaces/lasting-{node // NODES_FOR_A_NAMESPACE}/pods"
             pod = {"metadata": {"name": f"p-{number}"}, "spec": {**POD, "nodeName": f"n{node}"}}
             await load.ask("create a pod", "POST", path, pod)
+            if number and number % 10_000 == 0:
+                print(f"({number} of {nodes * each} lasting pods, {load.running} running)", flush=True)
 
     await asyncio.gather(*(create() for _ in range(CONNECTIONS // 4)))
     for _ in itertools.takewhile(lambda _: load.running < nodes * each, itertools.count()):
@@ -175,19 +177,18 @@ async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slow
         async with opened(plane.config, CONNECTIONS // 4) as makers:
             await make_nodes(makers, nodes)
             await send(makers, nodes, lambda c, n: c.prepared("POST", LEASES, lease(n)))
-        tasks = []
+        # From the start, or the controllers give the nodes up while they fill, and all their pods change.
+        load.use(await stack.enter_async_context(opened(plane.config, CONNECTIONS)))
+        tasks = [group.create_task(load.every(slower * LEASE_SECONDS / nodes, lambda n: load.renew(n % nodes)))]
         for node in range(nodes):  # one after the other: a handshake takes both sides some milliseconds of CPU
             (connection,) = await stack.enter_async_context(opened(plane.config, 1))
             tasks.append(group.create_task(load.kubelet(node, connection)))
-        # Opened last, since the server ends connections that are idle for long.
-        load.use(await stack.enter_async_context(opened(plane.config, CONNECTIONS)))
         await lasting(load, client, nodes, pods_each)
         if slower > 1:
             confine(plane, CORES, 1 / slower)
         since = await now(client, PODS)
         works = [
             load.observe(since),
-            load.every(slower * LEASE_SECONDS / nodes, lambda number: load.renew(number % nodes)),
             load.every(slower / pods, lambda number: load.turn_over(number, 10 * pods)),
             load.every(slower * CLIENT_SECONDS / CLIENTS, load.read_and_write),
         ]

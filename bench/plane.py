@@ -132,8 +132,9 @@ class Plane(ExitStack):
         return (str(self.upstream / theirs),) if self.upstream else (sys.executable, "-m", ours)
 
     def cpu(self) -> dict[str, float]:
-        """Seconds that each process has computed since it began."""
-        return {name: cpu_seconds(running.process.pid) for name, running in self.processes.items()}
+        """Seconds that each process has computed since it began, with the workers that it has now."""
+        pids = {name: running.process.pid for name, running in self.processes.items()}
+        return {name: sum(map(cpu_seconds, (pid, *children(pid)))) for name, pid in pids.items()}
 
     def memory(self) -> dict[str, float]:
         """Megabytes (PSS) of each process, with those that it has started."""

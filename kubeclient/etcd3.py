@@ -137,12 +137,12 @@ class EtcdClient:
         """Yields changes from `start_revision` on (0: from now on), for ever and in order; those of one revision come
         together. It reconnects without missing any.
 
-        It only ends with an `RpcError`: OUT_OF_RANGE "…has been compacted" if the caller must list again, or another
-        one if the server refuses the watch. Close the iterator (or cancel its reader) to end the watch.
+        It only ends with an `RpcError`: OUT_OF_RANGE if the store was compacted or set back, so the caller must list
+        again; another if the server refuses it. Close the iterator (or cancel its reader) to end the watch.
         """
         watch = Watch(self._endpoints, self._clock, key, range_end, start_revision)
         self._watches.add(watch)
-        return watch.changes()
+        return watch.changes(self.revision)
 
     def _moved(self) -> None:
         for watch in self._watches:

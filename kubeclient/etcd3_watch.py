@@ -5,7 +5,7 @@ and in order. The reader's own task takes the events from the stream; if it is s
 """
 
 import logging
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Awaitable, Callable
 from contextlib import aclosing
 from typing import Any
 
@@ -64,16 +64,19 @@ class Watch:
         self._channel = endpoints.present
         self._stream: RequestStream | None = None
 
-    async def changes(self) -> AsyncGenerator[list[KeyValue], None]:
-        """See `EtcdClient.watch`."""
-        failures = 0
+    async def changes(self, newest: Callable[[], Awaitable[int]]) -> AsyncGenerator[list[KeyValue], None]:
+        """See `EtcdClient.watch`. `newest` reads the store's revision, linearizably."""
+        failures = seen = 0
         while self._endpoints.all:
             self._stream, self._channel = None, await self._endpoints.settled()
             events: list[KeyValue] = []
             try:
                 async with aclosing(self._channel.stream(_WATCH, "Watch", self._ask, None, _REQUIRE_LEADER)) as stream:
                     async for response in stream:
-                        failures = 0
+                        # A member may only lag behind. If all do, the watch would wait and then skip changes.
+                        if response.created and response.header.revision < seen and await newest() < seen:
+                            raise RpcError(Code.OUT_OF_RANGE, f"the store no longer has revision {seen}")
+                        failures, seen = 0, max(seen, response.header.revision)
                         for event in response.events:
                             events.append(key_value(event.kv, event.type == _DELETE))
                         if not events:

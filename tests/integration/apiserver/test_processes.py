@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import shutil
 import threading
 import time
 from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import httpx
@@ -16,6 +18,7 @@ import pytest
 from apiserver.storage.feed import LOOK_BACK
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
+from tests.integration.ports import free_port
 from tests.waiting import eventually
 
 PATH = "/api/v1/namespaces/default/configmaps"
@@ -144,6 +147,30 @@ def test_watches_go_on_after_a_restart_unless_they_have_missed_something(tmp_pat
                 assert orjson.loads(next(answer.iter_lines()))["type"] == "ADDED"
         missed = client.get(secrets, params={"watch": "1", "resourceVersion": before, "timeoutSeconds": "5"})
         assert missed.json()["object"]["reason"] == "Expired"
+
+
+@pytest.mark.parametrize("program", ["ours", ""])
+def test_a_store_that_is_set_back_is_read_again(tmp_path: Path, program: str) -> None:
+    """Somebody puts yesterday's folder back, and the apiserver runs on."""
+    port, data, copy = free_port(), tmp_path / "etcd", tmp_path / "copy"
+    with ExitStack() as stack:
+        store = stack.enter_context(start_store(tmp_path, port, program))
+        client = stack.enter_context(stack.enter_context(start_apiserver(tmp_path / "a", store.url)).http())
+        client.post(PATH, json=config_map("kept")).raise_for_status()
+        store.stop()
+        shutil.copytree(data, copy)
+        with start_store(tmp_path, port, program):
+            for number in range(50):
+                eventually(partial(lambda name: client.post(PATH, json=config_map(name)).is_success, f"c-{number}"))
+            assert len(client.get(PATH).json()["items"]) == 51
+        shutil.rmtree(data)
+        copy.rename(data)
+        stack.enter_context(start_store(tmp_path, port, program))
+        eventually(lambda: [one["metadata"]["name"] for one in client.get(PATH).json().get("items", ())] == ["kept"])
+        since = client.get(PATH).json()["metadata"]["resourceVersion"]
+        client.post(PATH, json=config_map("new")).raise_for_status()
+        with client.stream("GET", PATH, params={"watch": "1", "resourceVersion": since}) as answer:
+            assert orjson.loads(next(answer.iter_lines()))["object"]["metadata"]["name"] == "new"
 
 
 def test_sigterm_ends_watches_and_the_process(tmp_path: Path, store: Store) -> None:

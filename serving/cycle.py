@@ -62,6 +62,11 @@ class Cycle:
         #: The task in which `run` runs.
         self.task: asyncio.Task[None] | None = None
 
+    @property
+    def asked(self) -> tuple[str, str]:
+        """Method and path, until it runs."""
+        return self._scope["method"], self._scope["path"]
+
     async def run(self, app: App) -> None:
         # The scope refers to its cycle; a reference back would make a cycle for the garbage collector.
         scope, self._scope = self._scope, None

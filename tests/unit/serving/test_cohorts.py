@@ -18,9 +18,9 @@ class Requests:
         self.seen: list[str] = []
         self.tasks: list[asyncio.Task[None]] = []
 
-    def come(self, names: str, unanswered: int = MANY, is_stuck: bool = False) -> None:
+    def come(self, names: str, unanswered: int = MANY, is_stuck: bool = False, path: str = "/") -> None:
         for name in names:
-            self.cohorts.add(partial(self._begin, name, is_stuck), unanswered)
+            self.cohorts.add(partial(self._begin, name, is_stuck), unanswered, "GET", path.format(name))
 
     def _begin(self, name: str, is_stuck: bool, cohort: int) -> None:
         self.tasks.append(asyncio.get_running_loop().create_task(self._run(name, is_stuck, cohort)))
@@ -44,9 +44,18 @@ class Requests:
 async def test_many_take_each_step_together_and_who_comes_later_waits_for_the_next_cohort() -> None:
     requests = Requests()
     requests.come("abc")
-    assert await requests.turns(1) == "a1 b1 c1"
+    assert await requests.turns(2) == "a1 b1 c1"
     requests.come("de")
     assert await requests.turns(5) == "a1 b1 c1 a2 b2 c2 d1 e1 d2 e2"
+
+
+async def test_like_requests_follow_each_other_in_the_order_of_their_coming() -> None:
+    requests = Requests()
+    for pod, secret, lease in ("zyx", "cba"):
+        requests.come(pod, path="/api/v1/namespaces/{0}/pods/{0}")
+        requests.come(secret, path="/api/v1/namespaces/{0}/secrets/{0}")
+        requests.come(lease, path="/apis/coordination.k8s.io/v1/namespaces/{0}/leases/{0}")
+    assert await requests.turns(2) == "z1 c1 y1 b1 x1 a1"
 
 
 async def test_a_few_go_alone() -> None:

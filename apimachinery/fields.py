@@ -206,8 +206,8 @@ def duplicate(path: Path, value: Any) -> FieldError:
     return FieldError(ErrorKind.DUPLICATE, str(path), value)
 
 
-def not_found(path: Path, value: Any) -> FieldError:
-    return FieldError(ErrorKind.NOT_FOUND, str(path), value)
+def not_found(path: Path, value: Any, detail: str = "") -> FieldError:
+    return FieldError(ErrorKind.NOT_FOUND, str(path), value, detail)
 
 
 def forbidden(path: Path, detail: str = "") -> FieldError:

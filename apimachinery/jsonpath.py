@@ -56,7 +56,8 @@ def _step(path: str, place: int) -> tuple[Step | None, int]:
         if colon is None and start is not None:
             return _index(int(start)), match.end()
         bounds = [None if one is None else int(one) for one in (start, stop, stride)]
-        return _slice(slice(*bounds)), match.end()
+        part = slice(*bounds)
+        return lambda values: [one for value in values if isinstance(value, list) for one in value[part]], match.end()
     raise ValueError(f"{path!r} is no JSONPath from {path[place:]!r} on: write fields as .name or ['name']")
 
 
@@ -75,10 +76,6 @@ def _index(index: int) -> Step:
         return [value[index] for value in values if isinstance(value, list) and -len(value) <= index < len(value)]
 
     return step
-
-
-def _slice(bounds: slice) -> Step:
-    return lambda values: [one for value in values if isinstance(value, list) for one in value[bounds]]
 
 
 def _members(value: Any) -> list[Any]:

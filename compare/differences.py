@@ -26,7 +26,9 @@ def between(ours: dict[str, Any], upstream: dict[str, Any]) -> Iterator[Differen
     if ours["status"] == upstream["status"] and _refuses_patch(ours) == _refuses_patch(upstream):
         yield from compare(_without_repetition(ours), _without_repetition(upstream))
     else:
-        yield Difference("status", *(f"{one['status']} {_message(one['body'])}".strip() for one in (ours, upstream)))
+        sides = [(one["status"], one["body"]) for one in (ours, upstream)]
+        said = [f"{code} {body.get('message', '') if isinstance(body, dict) else body}".strip() for code, body in sides]
+        yield Difference("status", *said)
 
 
 def _refuses_patch(answer: dict[str, Any]) -> bool:
@@ -44,10 +46,6 @@ def _without_repetition(answer: dict[str, Any]) -> dict[str, Any]:
         return answer
     said, separator, _ = str(body.get("message")).partition(" is invalid: ")
     return {**answer, "body": {**body, "message": said + separator}}
-
-
-def _message(body: Any) -> Any:
-    return body.get("message", "") if isinstance(body, dict) else body
 
 
 def compare(ours: Any, upstream: Any, field: str = "") -> Iterator[Difference]:

@@ -46,11 +46,8 @@ class Family:
 
 def labelled(names: Iterable[str], values: Iterable[str]) -> str:
     """The text between the braces of a sample."""
-    return ",".join([f'{name}="{_escaped(value)}"' for name, value in zip(names, values, strict=True)])
-
-
-def _escaped(value: str) -> str:
-    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
+    escaped = [value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") for value in values]
+    return ",".join([f'{name}="{value}"' for name, value in zip(names, escaped, strict=True)])
 
 
 Source = Callable[[], Iterable[Family]]

@@ -9,9 +9,9 @@ An application whose requests are long awaits `NEXT_TURN` between their steps, i
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from operator import itemgetter
-from typing import Final
+from typing import Any, Final
 
 #: The next cohort begins after so many turns of the event loop, even if a request of the last one still waits for
 #: something. A create has six steps until the store gets it.
@@ -50,7 +50,7 @@ class Cohorts:
         #: Requests of the present cohort whose answers have not begun.
         self._working = 0
 
-    def add(self, begin: Begin, unanswered: int, method: str, path: str) -> None:
+    def add(self, begin: Begin, unanswered: int, scope: Mapping[str, Any]) -> None:
         """Calls `begin` at once, or with the next cohort. `unanswered`: requests under way, with this one."""
         if self._left == _TURNS:  # the present one has not taken its first step
             self._working += 1
@@ -62,7 +62,8 @@ class Cohorts:
                 return
             asyncio.get_running_loop().call_soon(self._turn)
         # In paths of the API, every second part is a name; the others say which code the request runs.
-        self._waiting.append(([method, *path.split("/")[1 + path.startswith("/apis") :: 2]], begin))
+        kind = scope["path"].split("/")[1 + scope["path"].startswith("/apis") :: 2]
+        self._waiting.append(([scope["method"], *kind], begin))
 
     def answered(self, number: int) -> None:
         """The answer to a request of this cohort has begun."""

@@ -35,13 +35,13 @@ class Cycle:
     room: ClassVar[int] = 32 * 1024 * 1024
     __slots__ = (
         "_chunked", "_connection", "_expects_continue", "_gathered", "_has_news", "_head", "_is_head", "_left",
-        "_scope", "_waiting", "body", "cohort", "disconnected", "keep_alive", "more_body", "response_complete",
-        "response_started", "task",
+        "_waiting", "body", "cohort", "disconnected", "keep_alive", "more_body", "response_complete",
+        "response_started", "scope", "task",
     )  # fmt: skip
 
     def __init__(self, connection: "ServiceProtocol", scope: Any, keep_alive: bool, expects_continue: bool) -> None:
         self._connection = connection
-        self._scope: Any = scope
+        self.scope: Any = scope
         self.keep_alive = keep_alive
         self._expects_continue = expects_continue
         self.body: bytes | bytearray = b""
@@ -62,14 +62,9 @@ class Cycle:
         #: The task in which `run` runs.
         self.task: asyncio.Task[None] | None = None
 
-    @property
-    def asked(self) -> tuple[str, str]:
-        """Method and path, until it runs."""
-        return self._scope["method"], self._scope["path"]
-
     async def run(self, app: App) -> None:
         # The scope refers to its cycle; a reference back would make a cycle for the garbage collector.
-        scope, self._scope = self._scope, None
+        scope, self.scope = self.scope, None
         try:
             await app(scope, self.receive, self.send)
         except BaseException as error:

@@ -314,7 +314,7 @@ class ServiceProtocol(HttpToolsProtocol):
         if self.state.polling is not None:
             self.state.polling.asked(self, not self.outbox.unanswered)
         self.outbox.unanswered += 1
-        self.state.cohorts.add(partial(self._begin, cycle, app), self.outbox.unanswered, *cycle.asked)
+        self.state.cohorts.add(partial(self._begin, cycle, app), self.outbox.unanswered, cycle.scope)
 
     def _begin(self, cycle: Cycle, app: App, cohort: int) -> None:
         cycle.cohort = cohort

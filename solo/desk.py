@@ -170,14 +170,12 @@ class Desk(Objects):
         """Events and log lines, the newest last."""
         events = (await self._client.get("/api/v1/events")).get("items") or []
         events.sort(key=lambda event: event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])
-        lines = [_line(event) for event in events[-REPORTED_EVENTS:]]
+        lines = []
+        for one in events[-REPORTED_EVENTS:]:
+            about = one.get("involvedObject") or {}
+            where = "/".join(filter(None, (about.get("namespace"), about.get("name"))))
+            lines.append(f"  {one.get('type')} {one.get('reason')} {about.get('kind')} {where}: {one.get('message')}")
         chaos = [f"Repeat the chaos with cluster.chaos(seed={seed})" for seed in self._chaos]
         return "\n".join(
             [*chaos, "Events:", *(lines or ["  none"]), "Warnings of the services:", *(self._log.lines or ["  none"])]
         )
-
-
-def _line(event: Obj) -> str:
-    about: dict[str, Any] = event.get("involvedObject") or {}
-    where = "/".join(filter(None, (about.get("namespace"), about.get("name"))))
-    return f"  {event.get('type')} {event.get('reason')} {about.get('kind')} {where}: {event.get('message')}"

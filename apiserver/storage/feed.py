@@ -11,6 +11,7 @@ import heapq
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
+from itertools import filterfalse
 
 from apimachinery import errors
 from apimachinery.resources import ResourceInfo
@@ -356,17 +357,13 @@ class Feed:
                     with self.times.of("get", "revision"):
                         revision = await self._client.revision()
                 except RpcError as error:
-                    for answer in filter(_is_awaited, askers):
+                    for answer in filterfalse(asyncio.Future.cancelled, askers):
                         answer.set_exception(error)
                 else:
-                    for answer in filter(_is_awaited, askers):
+                    for answer in filterfalse(asyncio.Future.cancelled, askers):
                         answer.set_result(revision)
         finally:
             self._asking = False
-
-
-def _is_awaited(answer: asyncio.Future[int]) -> bool:
-    return not answer.cancelled()
 
 
 def too_large(asked: int, current: int) -> errors.StatusError:

@@ -43,14 +43,10 @@ def complain(exchange: Exchange, info: ResourceInfo, complaints: list[str], mode
     if mode == "Warn":
         exchange.warnings.extend(complaints)
         return
-    said = f"strict decoding error: {', '.join(_joined(complaints))}"
+    lines = [one for one in complaints if one.startswith("line ")]  # YAML's parser reports its duplicates in one text
+    joined = [*([repeated(lines)] if lines else []), *(one for one in complaints if not one.startswith("line "))]
+    said = f"strict decoding error: {', '.join(joined)}"
     raise errors.bad_request(f'{info.kind} in version "{info.version}" cannot be handled as a {info.kind}: {said}')
-
-
-def _joined(complaints: list[str]) -> list[str]:
-    """The parser of YAML reports all its duplicates in one text."""
-    lines = [one for one in complaints if one.startswith("line ")]
-    return [*([repeated(lines)] if lines else []), *(one for one in complaints if not one.startswith("line "))]
 
 
 def repeated(lines: list[str]) -> str:

@@ -33,7 +33,10 @@ def make(rng: random.Random, number: int) -> Case:
     name = bodies.named(info, 700_000 + number)
     one = info.path(NAMESPACE, name)
     versions = [one for one in _KINDS if one.kind == info.kind]
-    drafts = {one: _drafts(rng, one, name) for one in versions}
+    drafts: dict[ResourceInfo, list[Any]] = {}
+    for version in versions:
+        good = [bodies.good(rng, version, name) for _ in range(2)]
+        drafts[version] = good + [bodies.changed(rng, version, rng.choice(good)) for _ in range(3)]
     steps = [
         ComparedRequest("POST", info.path(NAMESPACE), drafts[info][0], keep="made"),
         ComparedRequest("GET", one, keep="last"),
@@ -46,11 +49,6 @@ def make(rng: random.Random, number: int) -> Case:
     query = f"watch=1&timeoutSeconds=2&resourceVersion=@made.resourceVersion@&fieldSelector=metadata.name%3D{name}"
     watch = ComparedRequest("GET", f"{info.path(NAMESPACE)}?{query}", until=name, stepwise=bodies.is_stepwise(info))
     return Case(info.kind, [*steps, *removal(one), watch])
-
-
-def _drafts(rng: random.Random, info: ResourceInfo, name: str) -> list[Any]:
-    found = [bodies.good(rng, info, name) for _ in range(2)]
-    return found + [bodies.changed(rng, info, rng.choice(found)) for _ in range(3)]
 
 
 def _step(rng: random.Random, info: ResourceInfo, name: str, draft: Any) -> ComparedRequest:

@@ -86,7 +86,8 @@ class Actor:
             return await self._to_node(step)
         if "pods" in step or "all" in step:
             kind = step.get("all", "Pod")
-            chosen = [obj for obj in self.scene.of_kind(kind) if "all" in step or _app(obj) == step["pods"]]
+            apps = [(obj, (obj["metadata"].get("labels") or {}).get("app")) for obj in self.scene.of_kind(kind)]
+            chosen = [obj for obj, app in apps if "all" in step or str(app) == step["pods"]]
             chosen.sort(key=self.view().order)
             refused = []
             for number, obj in enumerate(chosen[: step.get("first")]):
@@ -177,10 +178,6 @@ class Actor:
         except StatusError as error:
             return [_QUOTED.sub("OBJECT", self.view().text(f"{error.code} {error}"))]
         return []
-
-
-def _app(obj: Obj) -> str:
-    return str((obj["metadata"].get("labels") or {}).get("app"))
 
 
 def _owner(obj: Obj) -> str:

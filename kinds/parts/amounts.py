@@ -5,17 +5,7 @@ from contextlib import suppress
 from typing import Any
 
 from apimachinery import Obj, names
-from apimachinery.fields import (
-    ErrorKind,
-    Errors,
-    FieldError,
-    Path,
-    duplicate,
-    forbidden,
-    invalid,
-    not_supported,
-    required,
-)
+from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, not_found, not_supported, required
 from apimachinery.quantity import Quantity
 from kinds.parts.metadata import NOT_NEGATIVE, POSITIVE
 
@@ -160,4 +150,4 @@ def _claims(listed: Sequence[Obj], known: Collection[str], path: Path) -> Errors
         if name not in known:
             detail = "must be one of the names in pod.spec.resourceClaims"
             detail += f": {', '.join(sorted(known))}" if known else " which is empty"
-            yield FieldError(ErrorKind.NOT_FOUND, str(place), name, detail)
+            yield not_found(place, name, detail)

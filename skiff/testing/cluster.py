@@ -171,7 +171,8 @@ class Cluster:
                 status = json.dumps((found or {}).get("status"), indent=2) if found else "there is no such object"
                 if asyncio._get_running_loop():
                     status += "; this test's event loop stood still meanwhile: await cluster.async_.wait(…) lets it run"
-                raise AssertionError(f"{what} is not {_name(wish)} after {seconds:g} s; its status: {status}")
+                name = wish if isinstance(wish, str) else f"what {getattr(wish, '__name__', 'the test')} wants"
+                raise AssertionError(f"{what} is not {name} after {seconds:g} s; its status: {status}")
             since = found["metadata"]["resourceVersion"] if found else ""
             seconds_now = min(left, LOOK_SECONDS)
             found = self._call("changed", what=what, namespace=where, since=since, seconds=seconds_now)
@@ -372,10 +373,6 @@ def is_met(obj: Obj, name: str, value: str = "true") -> bool:
             is_old = seen is not None and seen < obj["metadata"].get("generation", 0)
             return not is_old and str(one.get("status", "")).lower() == value.lower()
     return False
-
-
-def _name(wish: str | Callable[[Obj], Any]) -> str:
-    return wish if isinstance(wish, str) else f"what {getattr(wish, '__name__', 'the test')} wants"
 
 
 def _kubeconfig(place: Mapping[str, str]) -> str:

@@ -185,7 +185,8 @@ class _Coster:
         if function in {"_&&_", "_||_"}:
             return plus(*costs), None
         if function == "_?_:_":
-            return self._conditional(node, costs)
+            self._join_entries(node, node.args[1:])
+            return plus(costs[0], max(costs[1], costs[2])), max(map(self._size_or_all, node.args[1:]))
         if overload.id in {"add_string", "add_bytes", "add_list"}:
             return self._addition(node, overload, costs)
         sizes = [self._size_or_all(arg) for arg in node.args]
@@ -195,10 +196,6 @@ class _Coster:
             return plus(1, *costs), None
         cost, size = reckon(Asked(self, node, overload), [*whole, *sizes])
         return plus(cost, *costs), size
-
-    def _conditional(self, node: Call, costs: list[int]) -> tuple[int, int | None]:
-        self._join_entries(node, node.args[1:])
-        return plus(costs[0], max(costs[1], costs[2])), max(map(self._size_or_all, node.args[1:]))
 
     def _addition(self, node: Call, overload: Overload, costs: list[int]) -> tuple[int, int | None]:
         self._join_entries(node, node.args)

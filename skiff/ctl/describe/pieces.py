@@ -39,12 +39,9 @@ def head(obj: dict[str, Any], namespaced: bool = True) -> list[str]:
 
 def notes(metadata: Mapping[str, Any]) -> list[str]:
     found = {key: value for key, value in (metadata.get("annotations") or {}).items() if key not in _HIDDEN}
-    return pairs("Annotations:", {key: _short(value) for key, value in found.items()}, ": ")
-
-
-def _short(text: str) -> str:
-    text = text.replace("\n", " ").rstrip()
-    return text if len(text) <= _LONG else text[: _LONG - 3] + "..."
+    lines = {key: value.replace("\n", " ").rstrip() for key, value in found.items()}
+    short = {key: text if len(text) <= _LONG else text[: _LONG - 3] + "..." for key, text in lines.items()}
+    return pairs("Annotations:", short, ": ")
 
 
 def pairs(title: str, found: Mapping[str, Any] | None, between: str = "=", indent: str = "") -> list[str]:

@@ -20,7 +20,8 @@ class Requests:
 
     def come(self, names: str, unanswered: int = MANY, is_stuck: bool = False, path: str = "/") -> None:
         for name in names:
-            self.cohorts.add(partial(self._begin, name, is_stuck), unanswered, "GET", path.format(name))
+            scope = {"method": "GET", "path": path.format(name)}
+            self.cohorts.add(partial(self._begin, name, is_stuck), unanswered, scope)
 
     def _begin(self, name: str, is_stuck: bool, cohort: int) -> None:
         self.tasks.append(asyncio.get_running_loop().create_task(self._run(name, is_stuck, cohort)))

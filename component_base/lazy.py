@@ -23,8 +23,8 @@ def lazily(name: str) -> ModuleType:
     module = importlib.util.module_from_spec(spec)
     sys.modules[name] = module
     spec.loader.exec_module(module)
-    if spec.parent not in ("", name):  # as `import` does
-        setattr(sys.modules[spec.parent], name.rpartition(".")[2], module)
+    if "." in name:  # as `import` does
+        setattr(sys.modules[name.rpartition(".")[0]], name.rpartition(".")[2], module)
     return module
 
 

@@ -231,9 +231,7 @@ class RestClient:
         self, method: str, where: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
     ) -> Reply:
         """Returns when the answer's headers have arrived."""
-        token = self._tokens.token(self._clock.monotonic())
-        bearer = {"Authorization": f"Bearer {token}"} if token else {}
-        sent = {"User-Agent": self._user_agent, "Accept": "application/json", **bearer, **headers}
+        sent = {"User-Agent": self._user_agent, "Accept": "application/json", **self._headers(), **headers}
         if self._issued is None:
             return await self._exchange(method, where, sent, content, patience)
         token = await self._issued.token()
@@ -278,6 +276,10 @@ class RestClient:
         except msgspec.DecodeError as error:
             raise httpx.DecodingError(f"the answer to {method} {path} is no JSON: {error}") from error
         return answer
+
+    def _headers(self) -> dict[str, str]:
+        token = self._tokens.token(self._clock.monotonic())
+        return {"Authorization": f"Bearer {token}"} if token else {}
 
 
 async def _accepted(reply: Reply) -> None:

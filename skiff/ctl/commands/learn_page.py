@@ -6,10 +6,10 @@ end in this process, all others in the apiserver, with the learner's rights.
 
 import asyncio
 import contextlib
+import io
 import json
 import os
 import secrets
-import signal
 import subprocess
 import sys
 import tempfile
@@ -23,6 +23,7 @@ from websockets.asyncio.server import ServerConnection, unix_serve
 from websockets.exceptions import ConnectionClosed
 
 from apiserver.dashboard.front import page
+from component_base.tasks import first_of
 from kubeclient.kubeconfig import KubeConfigError
 from serving.splice import CHUNK, request_head, splice
 from skiff.ctl.commands.learn import YES, Learner, again, agree_to_cluster
@@ -31,6 +32,9 @@ from skiff.ctl.options import command
 from skiff.ctl.session import Session
 from skiff.ctl.streams import RESIZE, STDIN, STDOUT, frame, parse
 from skiff.learn.lesson import FOLDER, Lesson, course
+
+#: Bytes of keys that wait for a program that does not read. A terminal drops what comes beyond.
+MAX_UNREAD = 1 << 20
 
 
 @command("page", "")
@@ -113,23 +117,29 @@ async def _shell(browser: ServerConnection) -> None:
     shell = await asyncio.create_subprocess_exec(*command, stdin=far, stdout=far, stderr=far, env=env)
     os.close(far)
 
-    async def show() -> None:
-        with contextlib.suppress(OSError, ConnectionClosed):  # the end of a terminal is an error
-            while data := await asyncio.to_thread(os.read, near, CHUNK):
-                await browser.send(frame(STDOUT, data))
-        await browser.close()
+    loop, printed = asyncio.get_running_loop(), asyncio.StreamReader()
+    screen, _ = await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(printed), io.FileIO(near))
+    keys, _ = await loop.connect_write_pipe(asyncio.Protocol, io.FileIO(os.dup(near), "w"))
 
-    async with asyncio.TaskGroup() as group:
-        group.create_task(show())
-        with contextlib.suppress(ConnectionClosed):  # a browser that crashed
-            async for message in browser:
-                channel, data = parse(message)
-                if channel == STDIN:
-                    await asyncio.to_thread(os.write, near, data)  # a program that does not read lets it wait
-                elif channel == RESIZE:
-                    size = json.loads(data)
-                    termios.tcsetwinsize(near, (size["Height"], size["Width"]))
-        with contextlib.suppress(ProcessLookupError):  # the learner has typed `exit`
-            shell.send_signal(signal.SIGHUP)
+    async def show() -> None:
+        while data := await printed.read(CHUNK):
+            await browser.send(frame(STDOUT, data))
+
+    async def type_in() -> None:
+        async for channel, data in (parse(message) async for message in browser):
+            if channel == STDIN and keys.get_write_buffer_size() < MAX_UNREAD:
+                keys.write(data)
+            elif channel == RESIZE:
+                size = json.loads(data)
+                termios.tcsetwinsize(near, (size["Height"], size["Width"]))
+
+    try:
+        with contextlib.suppress(OSError, ConnectionClosed):  # the end of a terminal is an error; browsers crash
+            await first_of(show(), type_in())
+    finally:
+        # Closing the terminal ends its shell. A SIGHUP from here would be lost on a shell that is still starting.
+        screen.close()
+        if not keys.is_closing():
+            keys.abort()
+    await browser.close()
     await shell.wait()
-    os.close(near)

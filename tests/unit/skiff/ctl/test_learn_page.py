@@ -3,18 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import json
 import signal
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from functools import partial
+from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from websockets.asyncio.client import connect
+from websockets.asyncio.client import ClientConnection, connect
 from websockets.asyncio.server import ServerConnection, serve
 
 from skiff.ctl.commands import learn_page
-from skiff.ctl.streams import RESIZE, STDIN, frame
+from skiff.ctl.streams import RESIZE, STDIN, frame, parse
 
 #: Its server asks the cluster for nothing: nobody listens there.
 SESSION = SimpleNamespace(config=SimpleNamespace(server="https://127.0.0.1:1", ssl_context=lambda: None), client=None)
@@ -46,10 +48,9 @@ def without_hangups() -> Iterator[None]:
     signal.signal(signal.SIGHUP, before)
 
 
-@pytest.mark.usefixtures("without_hangups")
-@pytest.mark.parametrize("end", ["exit", "closed tab", "crashed browser"])
-async def test_a_shell_ends_with_its_terminal(end: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv("SHELL", "/bin/sh")
+@contextlib.asynccontextmanager
+async def terminal() -> AsyncIterator[ClientConnection]:
+    """A browser's side of a shell, which must have ended soon after the block."""
     begun: asyncio.Queue[asyncio.Task[None]] = asyncio.Queue()
 
     async def shell(browser: ServerConnection) -> None:
@@ -57,13 +58,59 @@ async def test_a_shell_ends_with_its_terminal(end: str, monkeypatch: pytest.Monk
         await asyncio.wait([task])
 
     async with serve(shell, "127.0.0.1", 0) as server:
-        browser = await connect(f"ws://127.0.0.1:{server.sockets[0].getsockname()[1]}")
+        # Without a limit: the answer to a close stands behind all that nobody has read.
+        browser = await connect(f"ws://127.0.0.1:{server.sockets[0].getsockname()[1]}", max_queue=None)
         await browser.send(frame(RESIZE, json.dumps({"Width": 80, "Height": 24}).encode()))
-        await browser.send(frame(STDIN, b"exit\n" if end == "exit" else b"while echo busy; do :; done\n"))
-        await browser.recv()
+        async with asyncio.timeout(30):
+            yield browser
+            await (await begun.get())
+
+
+async def shown(browser: ClientConnection, text: bytes) -> None:
+    screen = b""
+    while text not in screen:
+        screen += parse(await browser.recv())[1]
+
+
+@pytest.fixture(autouse=True)
+def plain_shell(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("SHELL", "/bin/sh")
+
+
+@pytest.mark.usefixtures("without_hangups")
+@pytest.mark.parametrize("end", ["closed tab", "crashed browser"])
+@pytest.mark.parametrize("work", ["while echo busy; do :; done", "while sleep 1; do :; done", "trap '' HUP"])
+async def test_a_shell_ends_with_its_terminal(work: str, end: str) -> None:
+    async with terminal() as browser:
+        await browser.send(frame(STDIN, f"echo $((6 * 7)); {work}\n".encode()))
+        await shown(browser, b"42")
         if end == "closed tab":
             await browser.close()
-        elif end == "crashed browser":
+        else:
             browser.transport.abort()
-        async with asyncio.timeout(10):
-            await (await begun.get())
+
+
+@pytest.mark.usefixtures("without_hangups")
+async def test_a_shell_ends_whose_tab_was_closed_while_it_started(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    (tmp_path / "env").write_text('#!/bin/sh\nsleep 0.5\nexec /usr/bin/env "$@"\n')
+    (tmp_path / "env").chmod(0o755)
+    monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
+    async with terminal() as browser:
+        await browser.close()
+
+
+async def test_a_shell_ends_that_does_not_read_what_is_pasted() -> None:
+    async with terminal() as browser:
+        await browser.send(frame(STDIN, b"echo $((6 * 7)); while sleep 1; do :; done\n"))
+        await shown(browser, b"42")
+        await browser.send(frame(STDIN, b"# a line\n" * 20_000))
+        await browser.close()
+
+
+async def test_a_long_paste_arrives_whole_and_the_terminal_ends_with_its_shell() -> None:
+    async with terminal() as browser:
+        await browser.send(frame(STDIN, b"n=0\n" + b"n=$((n + 1))\n" * 5000 + b'echo "<$n>"; exit\n'))
+        await shown(browser, b"<5000>")
+        await browser.wait_closed()

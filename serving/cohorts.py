@@ -3,7 +3,7 @@
 The code and data of a whole request do not fit into the fast caches of a processor. If many requests take the same
 step one after the other, they find its code there: with 32 clients, a create takes a fifth less CPU. This is cohort
 scheduling (Larus and Parkes, "Using Cohort Scheduling to Enhance Server Performance", 2002). Within a cohort,
-like requests follow each other: that saves another tenth in the mixed load of 5000 nodes.
+like requests follow each other: that saves another 4 to 13 % in the mixed load of 5000 nodes.
 
 An application whose requests are long awaits `NEXT_TURN` between their steps, if `Cycle.cohort` is not 0.
 """

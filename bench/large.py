@@ -1,10 +1,10 @@
 """A large cluster: `python -m bench large --nodes 500 1000 2000 --pods-per-node 10`.
 
 A whole control plane with played nodes. Each renews its Lease every 10 s, watches its own pods, and reports them as
-running. Some pods are there all the time. Others come and go, Services select them, and 30 clients read and write. For
-each number of nodes the plane starts anew. A table says how long requests took, how long a pod until it was bound and
-until a watcher saw it running, and what each service used. The load grows with the nodes, and is made on the same
-machine.
+running, with its own certificate and connections and a kubelet's rights. Some pods are there all the time. Others come
+and go, Services select them, and 30 clients read and write. For each number of nodes the plane starts anew. A table
+says how long requests took, how long a pod until it was bound and until a watcher saw it running, and what each service
+used. The load grows with the nodes, and is made on the same machine.
 
 `--slower 4` plays on a machine with two cores for the control plane alone: each is a quarter of a real one, the load
 takes its time, too, and the table says how long all would have taken there (as root).
@@ -17,6 +17,7 @@ import time
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import AsyncExitStack
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -70,25 +71,34 @@ class Load:
     def __init__(self, client: RestClient, group: asyncio.TaskGroup) -> None:
         self.times: dict[str, list[float]] = defaultdict(list)
         self._client, self._group = client, group
-        self._free: asyncio.Queue[LeanConnection] = asyncio.Queue()
+        #: Connections that wait for a request: of each node that has begun, and under None those of all other clients.
+        self._free: dict[int | None, asyncio.Queue[LeanConnection]] = defaultdict(asyncio.Queue)
+        self._leases: dict[int, bytes] = {}
         self._born: dict[str, float] = {}
         self.running = 0
 
-    def use(self, connections: list[LeanConnection]) -> None:
+    def use(self, connections: list[LeanConnection], node: int | None = None) -> None:
         for connection in connections:
-            self._free.put_nowait(connection)
+            self._free[node].put_nowait(connection)
 
-    async def ask(self, verb: str, method: str, path: str, body: Any = None, kind: str = "application/json") -> None:
-        """Waits for a free connection, too: as long as the server is slow, everybody waits."""
-        began, connection = time.monotonic(), await self._free.get()
-        try:
-            await connection.exchange(connection.prepared(method, path, body, kind))
-        except RuntimeError as error:
-            if not str(error).startswith(("404", "409")):  # others were faster
-                raise
-        finally:
-            self._free.put_nowait(connection)
+    async def ask(self, verb: str, method: str, path: str, body: Any = None, node: int | None = None) -> bytes:
+        """The answer; empty if others were faster. The time counts waits for a free connection and after a 429, too."""
+        free, answer = self._free.get(node, self._free[None]), None
+        began, connection = time.monotonic(), await free.get()
+        request = connection.prepared(method, path, body, MERGE if method == "PATCH" else "application/json")
+        while answer is None:
+            try:
+                answer = await connection.exchange(request)
+            except RuntimeError as error:
+                if str(error).startswith("429"):
+                    await asyncio.sleep(1.0)
+                elif str(error).startswith(("404", "409")):
+                    answer = b""
+                else:
+                    raise
+        free.put_nowait(connection)
         self.times[verb].append(time.monotonic() - began)
+        return answer
 
     async def every(self, seconds: float, work: Callable[[int], Awaitable[None]]) -> None:
         """Begins the work at its time, even if earlier work is not done."""
@@ -98,7 +108,10 @@ class Load:
             self._group.create_task(work(number))  # type: ignore[arg-type]
 
     async def renew(self, node: int) -> None:
-        await self.ask("renew a Lease", "PATCH", f"{LEASES}/n{node}", {"spec": lease(node)["spec"]}, MERGE)
+        """A kubelet sends the last answer back, with a new time."""
+        last = msgspec.json.decode(self._leases.pop(node, b"") or b"{}")
+        method, body = "PUT" if last else "PATCH", last | {"spec": lease(node)["spec"]}
+        self._leases[node] = await self.ask("renew a Lease", method, f"{LEASES}/n{node}", body, node)
 
     async def kubelet(self, node: int, connection: LeanConnection) -> None:
         told: set[str] = set()
@@ -108,10 +121,10 @@ class Load:
             if event["type"] == "DELETED":
                 told.discard(uid)
             elif pod.metadata.deletionTimestamp is not None:
-                await self.ask("delete a pod", "DELETE", path, {"gracePeriodSeconds": 0})
+                await self.ask("delete a pod", "DELETE", path, {"gracePeriodSeconds": 0}, node)
             elif uid not in told:
                 told.add(uid)
-                await self.ask("patch a status", "PATCH", f"{path}/status", running(uid), MERGE)
+                await self.ask("patch a status", "PATCH", f"{path}/status", running(uid), node)
                 self.running += 1
 
     async def turn_over(self, number: int, lifetime: int) -> None:
@@ -181,8 +194,12 @@ async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slow
         load.use(await stack.enter_async_context(opened(plane.config, CONNECTIONS)))
         tasks = [group.create_task(load.every(slower * LEASE_SECONDS / nodes, lambda n: load.renew(n % nodes)))]
         for node in range(nodes):  # one after the other: a handshake takes both sides some milliseconds of CPU
-            (connection,) = await stack.enter_async_context(opened(plane.config, 1))
-            tasks.append(group.create_task(load.kubelet(node, connection)))
+            own = plane.server.certificates.authority.issue(f"system:node:n{node}", ["system:nodes"])
+            config = replace(plane.config, client_certificate=own.certificate, client_key=own.key)
+            watching, asking = await stack.enter_async_context(opened(config, 2))
+            load.use([asking], node)
+            group.create_task(load.renew(node))  # a server closes connections that begin with silence
+            tasks.append(group.create_task(load.kubelet(node, watching)))
         await lasting(load, client, nodes, pods_each)
         if slower > 1:
             confine(plane, CORES, 1 / slower)

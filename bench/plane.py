@@ -12,6 +12,7 @@ from typing import Any
 import uvloop
 
 from bench.played import make_namespace
+from component_base.pki import CertificateAuthority
 from component_base.processes import children, cpu_seconds
 from controller_manager.entry import ROLES, additions
 from kubeclient.kubeconfig import APISERVERS, KubeConfig
@@ -52,6 +53,8 @@ class Plane(ExitStack):
         self._folder, self.upstream, self._flags = folder, upstream, flags
         self._election = "--leader-elect-retry-period=5s" if elects else "--leader-elect=false"
         self._certificates = certificates or Certificates.create(folder / "pki", MASTERS)  # whose requests never wait
+        (folder / "proxies.crt").write_bytes(CertificateAuthority.create("front-proxy-ca").certificate_pem)
+        self._flags += (f"--requestheader-client-ca-file={folder / 'proxies.crt'}",)  # it is asked about every client
         program, port = str(upstream / "etcd") if upstream else "ours", free_port()
         self.store = self.enter_context(start_store(folder, port, program, *self._reach_store(port)))
         self.processes: dict[str, Running] = {"store": self.store}

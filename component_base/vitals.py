@@ -29,6 +29,8 @@ REST_SECONDS = 4.0
 REST_SHARE = 0.02
 BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0)
 
+#: After a collection of young objects, the next one waits for so many more of them for each second that it took.
+OBJECTS_FOR_A_SECOND = 2_000_000
 PAUSES = Durations("skiff_gc_pause_seconds", "Pauses of the garbage collector", buckets=BUCKETS)
 LONGEST = Gauge("skiff_gc_pause_longest_seconds", "The longest pause of the garbage collector so far")
 LONG_STEPS = Durations(
@@ -88,16 +90,23 @@ def _own_function(frame: FrameType | None) -> str:
 
 
 def watch_collector(clock: Clock) -> Callable[[], None]:
-    """Measures garbage collections from now on; call the returned function to stop."""
-    began = most = 0.0
+    """Measures garbage collections from now on, and makes slow ones rarer; call the returned function to stop.
 
-    def note(phase: str, _: Mapping[str, Any]) -> None:
+    The threshold counts objects made minus objects freed, but a collection visits all that have replaced others, too.
+    With the connections of 5000 nodes that takes a sixth of a second, and finds next to nothing.
+    """
+    began = most = 0.0
+    least = gc.get_threshold()[0]
+
+    def note(phase: str, about: Mapping[str, Any]) -> None:
         nonlocal began, most
         if phase == "start":
             began = clock.monotonic()
             return
         took = clock.monotonic() - began
         PAUSES.observe(took)
+        if about["generation"] == 0:
+            gc.set_threshold(min(max(least, int(took * OBJECTS_FOR_A_SECOND)), 10 * least))
         if took > most:
             most = took
             LONGEST.set(took)

@@ -15,8 +15,11 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from component_base import issuers
 from component_base.clock import Clock
+from component_base.free_memory import empty_at_rest
 
-REMEMBERED, REMEMBERED_BETWEEN = 512, 16
+#: Enough for all nodes of a large cluster. They ask in turn, so with fewer places each would find its own taken.
+REMEMBERED = 20_000
+REMEMBERED_BETWEEN = 16
 RECHECK_SECONDS = 10.0
 log = logging.getLogger(__name__)
 
@@ -46,9 +49,14 @@ class AuthorityPool:
         self._stamp = self._path.stat().st_mtime_ns
         self._looked = clock.monotonic()
         self._authorities = load_authorities(path)
-        self._seen: OrderedDict[bytes, issuers.Issued] = OrderedDict()
+        #: Certificates with a good signature, from when and until when their chain is valid, and if it is for clients.
+        self._seen: OrderedDict[bytes, tuple[x509.Certificate, float, float, bool]] = OrderedDict()
+        empty_at_rest(self._forget)
         #: Intermediate authorities of valid clients: a resumed TLS session does not send them again.
         self._between: OrderedDict[bytes, None] = OrderedDict()
+
+    def _forget(self) -> None:
+        self._seen.clear()
 
     def _refresh(self) -> None:
         now = self.clock.monotonic()
@@ -67,18 +75,20 @@ class AuthorityPool:
     def verify(self, der: bytes, others: Sequence[bytes] = ()) -> x509.Certificate:
         """`others` are the further certificates the client sent. Raises CertificateRefused."""
         self._refresh()
-        issued = self._seen.get(der)
-        if issued is None:
+        if der not in self._seen:
             issued = self._issued(der, others)
-            self._seen[der] = issued
+            begins = max(one.not_valid_before_utc for one in issued).timestamp()
+            ends = min(one.not_valid_after_utc for one in issued).timestamp()
+            self._seen[der] = issued[0], begins, ends, _for_clients(issued[0])
             if len(self._seen) > REMEMBERED:
                 self._seen.popitem(last=False)
-        certificate, now = issued[0], self.clock.now()
-        if any(now > one.not_valid_after_utc.timestamp() for one in issued):
+        (certificate, begins, ends, is_for_clients), now = self._seen[der], self.clock.now()
+        if now > ends:
+            del self._seen[der]  # it may come again with a renewed intermediate authority
             raise CertificateRefused("x509: certificate has expired")
-        if any(now < one.not_valid_before_utc.timestamp() for one in issued):
+        if now < begins:
             raise CertificateRefused("x509: certificate is not yet valid")
-        if not _for_clients(certificate):
+        if not is_for_clients:
             raise CertificateRefused("x509: certificate specifies an incompatible key usage")
         return certificate
 

@@ -6,7 +6,7 @@ later request with equal bytes reuses the first result, and also what the applic
 
 from typing import Any
 
-#: Per connection, so that a client that never repeats a head costs little memory.
+#: Per connection.
 MOST_HEADS = 16
 MOST_BYTES = 4096
 _END = b"\r\n\r\n"
@@ -24,12 +24,13 @@ class Head:
 
 
 class Heads:
-    """Only heads of requests that arrived completely and kept the connection open are cached."""
+    """Caches heads that come a second time: each takes some KB, and most name an object that is not asked for again."""
 
-    __slots__ = ("_known",)
+    __slots__ = ("_known", "_seen")
 
     def __init__(self) -> None:
         self._known: dict[bytes, Head] = {}
+        self._seen: list[int] = []
 
     def find(self, data: bytes) -> tuple[Head | None, int]:
         """The cached head with which `data` begins, if the whole request has arrived; and the index of the body.
@@ -43,7 +44,10 @@ class Heads:
         return (found if found is not None and found.body_bytes == len(data) - end else None), end
 
     def keep(self, data: bytes, end: int, head: Head) -> None:
-        """`data` must be exactly one whole request."""
+        """`data` must be exactly one whole request, which keeps the connection open."""
+        if (mark := hash(data[:end])) not in self._seen:
+            self._seen = [mark, *self._seen][:MOST_HEADS]
+            return
         if len(self._known) >= MOST_HEADS:
             self._known.clear()
         head.body_bytes = len(data) - end

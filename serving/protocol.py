@@ -361,7 +361,6 @@ class ServiceProtocol(HttpToolsProtocol):
 
     def _maybe_idle(self) -> None:
         self._idle_timer = None
-        self._heads = Heads()  # most of them name objects that are not asked for again, and each takes some KB
         if self.cycle is None or not self.cycle.response_complete:
             return  # the end of its answer sets the timer again
         left = self._idle_since + self.timeout_keep_alive - self.loop.time()

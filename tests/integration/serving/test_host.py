@@ -446,19 +446,18 @@ class Echo:
         scope["extensions"]["skiff.answer"].respond(200, [(b"x", scope["headers"][1][1])], said)
 
 
-async def test_old_heads_are_forgotten_from_time_to_time(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An apiserver has hundreds of connections over which most heads never come again."""
-    monkeypatch.setattr("serving.host.KEEP_ALIVE_SECONDS", 2)
+async def test_only_heads_that_come_again_are_kept() -> None:
+    """Between two renewals of its Lease, a kubelet sends heads that never come again. A cluster has 5000 of them."""
     app = Echo()
     server = HttpServer(app, "127.0.0.1", 0)
     await server.start()
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     try:
-        while len({id(notes) for notes in app.notes}) < 2:
-            writer.write(b"GET /d HTTP/1.1\r\nHost: a\r\nX: 1\r\n\r\n")
-            await reader.readuntil(b"GET /d:;")
-            await asyncio.sleep(0.05)
-        assert len(app.notes) > 2, "they are used until then"
+        for number in range(100):
+            for path in (b"/lease", b"/pod-%d" % number):
+                writer.write(b"GET %b HTTP/1.1\r\nHost: a\r\nX: 1\r\n\r\n" % path)
+                await reader.readuntil(b":;")
+        assert len({id(notes) for notes in app.notes[::2]}) == 2, "the others do not push it out"
     finally:
         writer.close()
         await server.stop(grace=0)
@@ -475,15 +474,15 @@ async def test_a_head_that_comes_again_means_the_same() -> None:
     )
     chunked = b"POST /e HTTP/1.1\r\nHost: a\r\nX: 2\r\nTransfer-Encoding: chunked\r\n\r\n"
     writes: list[tuple[bytes, list[bytes]]] = [
+        (post + b"nil", [b"POST /a:nil;"]),
         (post + b"one", [b"POST /a:one;"]),
         (post + b"two", [b"POST /a:two;"]),
         (post + b"tri" + post + b"for", [b"POST /a:tri;", b"POST /a:for;"]),
         (post, []),
         (b"fiv", [b"POST /a:fiv;"]),
         (get + b"X: 3\r\n\r\n" + post + b"six", [b"GET /d:;", b"POST /a:six;"]),
-        (get + b"X: 3\r\n\r\n", [b"GET /d:;"]),
-        (get + b"X: 3\r\n\r\n", [b"GET /d:;"]),
-        (chunked + b"2\r\nab\r\n0\r\n\r\n", [b"POST /e:ab;"]),
+        *[(get + b"X: 3\r\n\r\n", [b"GET /d:;"])] * 3,
+        *[(chunked + b"2\r\nab\r\n0\r\n\r\n", [b"POST /e:ab;"])] * 2,
         (chunked + b"2\r\ncd\r\n0\r\n\r\n", [b"POST /e:cd;"]),
         (post + b"sev", [b"POST /a:sev;"]),
     ]
@@ -499,5 +498,5 @@ async def test_a_head_that_comes_again_means_the_same() -> None:
         writer.close()
     finally:
         await server.stop(grace=0)
-    assert app.notes[1] is app.notes[0] is app.notes[-1]
+    assert app.notes[2] is app.notes[1] is app.notes[-1]
     assert app.notes[-2] is not app.notes[-3]

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import jwt as pyjwt
 import pytest
@@ -27,7 +28,7 @@ from apiserver.authn.remembered import RememberedIdentities
 from apiserver.authz import modes as authz
 from apiserver.ports import ANONYMOUS, AccessDecision, Admission, Attributes, Call, Credentials, User
 from apiserver.tokens import options as tokens
-from component_base import jwt
+from component_base import issuers, jwt
 from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
 from component_base.pki import CertificateAuthority, Usage, signing_key_pair, subject_name
@@ -129,6 +130,18 @@ class TestCertificates:
         assert await chain.authenticate(credentials)
         clock.advance(2 * 86400)
         assert (await refused(chain, credentials)).code == 401
+
+    async def test_a_thousand_nodes_that_ask_in_turn_have_their_signatures_checked_once(
+        self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        nodes = [der(authority.issue(f"system:node:n{number}", ["system:nodes"]).certificate) for number in range(1000)]
+        monkeypatch.setattr(issuers, "_has_issued", checks := Mock(wraps=issuers._has_issued))
+        monkeypatch.setattr(issuers, "PolicyBuilder", searches := Mock(wraps=issuers.PolicyBuilder))
+        for certificate in nodes * 2:
+            user = await chain.authenticate(Credentials({}, certificate))
+            assert user is not None
+            assert "system:nodes" in user.groups
+        assert (checks.call_count, searches.call_count) == (1000, 0)
 
     async def test_authorities_can_be_exchanged(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, tmp_path: Path, clock: ManualClock

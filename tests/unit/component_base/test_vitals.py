@@ -56,6 +56,22 @@ def test_collections_are_pauses_until_nobody_looks() -> None:
     assert sample("skiff_gc_pause_seconds_count") == counted
 
 
+@pytest.mark.parametrize(("seconds", "threshold"), [(0.01, 50_000), (0.125, 250_000), (60.0, 500_000)])
+def test_slow_collections_come_more_rarely_until_one_is_quick(seconds: float, threshold: int) -> None:
+    clock, before = ManualClock(), gc.get_threshold()
+    gc.set_threshold(50_000)
+    end = vitals.watch_collector(clock)
+    try:
+        for took, wanted in ((seconds, threshold), (0.0, 50_000)):
+            gc.callbacks[-1]("start", {"generation": 0})
+            clock.advance(took)
+            gc.callbacks[-1]("stop", {"generation": 0})
+            assert gc.get_threshold() == (wanted, *before[1:])
+    finally:
+        end()
+        gc.set_threshold(*before)
+
+
 async def test_long_steps_are_counted_by_their_function(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(vitals, "LONG_SECONDS", 0.02)
     monkeypatch.setattr(vitals, "LOOK_CPU_SECONDS", 0.01)

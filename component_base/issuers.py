@@ -37,12 +37,9 @@ def find(der: bytes, others: Sequence[bytes], authorities: Sequence[x509.Certifi
     certificate = x509.load_der_x509_certificate(der)
     if certificate in authorities:
         return (certificate,)
-    named = [one for one in authorities if one.subject == certificate.issuer]
-    for authority in named:
-        if _has_issued(authority, certificate):
+    for authority in authorities:
+        if certificate.issuer == authority.subject and _has_issued(authority, certificate):
             return certificate, authority
-    if not named and not others:  # as for every client that is not the front proxy, whose authority is asked first
-        return None
     between = [x509.load_der_x509_certificate(one) for one in others]
     policy = PolicyBuilder().store(Store([*authorities])).time(datetime.datetime.fromtimestamp(now, datetime.UTC))
     policy = policy.max_chain_depth(MAX_BETWEEN).extension_policies(ca_policy=_ISSUERS, ee_policy=_ANY)

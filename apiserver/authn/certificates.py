@@ -79,34 +79,39 @@ class HeaderNames:
     extra_prefix: Sequence[str] = ("x-remote-extra-",)
 
 
+@dataclass(frozen=True, slots=True)
 class RequestHeader:
-    """Verifies the proxy's certificate, then reads its headers."""
+    """Verifies the proxy's certificate, then reads its headers.
 
-    def __init__(self, pool: AuthorityPool, allowed_names: Sequence[str], names: HeaderNames) -> None:
-        self._pool = pool
-        self._allowed = frozenset(allowed_names)
-        self._names = names
+    There are two. The first of all authenticators takes requests that name a user. The last takes the others, which it
+    can only refuse: ordinary clients are accepted before, and their certificates are not checked twice.
+    """
+
+    pool: AuthorityPool
+    allowed_names: Sequence[str]
+    names: HeaderNames
+    is_first: bool = True
 
     async def authenticate(self, credentials: Credentials) -> User | None:
-        if credentials.client_certificate is None:
+        username = _first(credentials.headers, self.names.username)
+        if credentials.client_certificate is None or bool(username) != self.is_first:
             return None
-        certificate = verified(self._pool, credentials.client_certificate, credentials.client_chain)
+        certificate = verified(self.pool, credentials.client_certificate, credentials.client_chain)
         proxy = common_name(certificate.subject)
-        if self._allowed and proxy not in self._allowed:
+        if self.allowed_names and proxy not in self.allowed_names:
             raise TokenRefused(f"x509: subject with cn={proxy} is not in the allowed list")
-        username = _first(credentials.headers, self._names.username)
         if not username:
             return None
         groups = tuple(
-            part for name in self._names.group for part in credentials.headers.get(name, "").split("\n") if part
+            part for name in self.names.group for part in credentials.headers.get(name, "").split("\n") if part
         )
         extra: dict[str, tuple[str, ...]] = {}
-        for prefix in self._names.extra_prefix:
+        for prefix in self.names.extra_prefix:
             for name, value in credentials.headers.items():
                 if name.startswith(prefix):
                     key = unquote(name[len(prefix) :]).lower()
                     extra[key] = (*extra.get(key, ()), *value.split("\n"))
-        return User(username, groups, _first(credentials.headers, self._names.uid), extra)
+        return User(username, groups, _first(credentials.headers, self.names.uid), extra)
 
 
 def _first(headers: Mapping[str, str], names: Sequence[str]) -> str:

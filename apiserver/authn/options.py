@@ -1,5 +1,6 @@
 """The flags of authentication, and the chain they configure."""
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from apiserver.authn.certificates import ClientCertificates, HeaderNames, RequestHeader
@@ -70,6 +71,7 @@ def build(values: Values, objects: Objects, clock: Clock, issued: "Issuers | Non
         members.append(ClientCertificates(AuthorityPool(values["client-ca-file"], clock)))
     tokens = TokenChain(token_members(values, objects, clock, issued))
     members.append(BearerToken(tokens))
+    members += [replace(one, is_first=False) for one in members if isinstance(one, RequestHeader)]
     chosen = issued.anonymous if issued is not None else None
     if chosen is None:
         is_open = "AlwaysAllow" in values["authorization-mode"]  # strangers, and wrong passwords, would get everything

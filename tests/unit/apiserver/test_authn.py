@@ -185,6 +185,16 @@ class TestCertificates:
         certificate = der(proxies.issue("somebody").certificate)
         assert (await refused(chain, Credentials({"x-remote-user": "joe"}, certificate))).code == 401
 
+    async def test_a_proxy_that_names_nobody_is_judged_all_the_same(
+        self, proxies: CertificateAuthority, tmp_path: Path, objects: MemoryObjects, clock: ManualClock
+    ) -> None:
+        (tmp_path / "proxy.crt").write_bytes(proxies.certificate_pem)
+        flags = f"--requestheader-client-ca-file={tmp_path / 'proxy.crt'}", "--requestheader-allowed-names=front"
+        chain = authn.build(values_of(*flags), objects, clock)
+        assert await chain.authenticate(Credentials({}, der(proxies.issue("front").certificate))) == ANONYMOUS
+        for pair in (proxies.issue("somebody"), CertificateAuthority.create("other", clock=clock).issue("front")):
+            assert (await refused(chain, Credentials({}, der(pair.certificate)))).code == 401
+
     async def test_an_ordinary_client_cannot_use_a_proxys_headers(
         self, chain: RequestAuthenticator, authority: CertificateAuthority
     ) -> None:

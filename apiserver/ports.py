@@ -15,25 +15,12 @@ from msgspec import Struct
 from apimachinery import Obj
 from apimachinery.errors import StatusError, not_found, tolerate
 from apimachinery.resources import ResourceInfo
+from apimachinery.user import ANONYMOUS as ANONYMOUS
+from apimachinery.user import User as User
 
 # -- Authentication
 
 
-@dataclass(frozen=True, slots=True)
-class User:
-    name: str
-    groups: tuple[str, ...] = ()
-    uid: str = ""
-    extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
-
-    def info(self) -> Obj:
-        """A `UserInfo` of authentication.k8s.io, without empty fields."""
-        extra = {key: list(values) for key, values in self.extra.items()}
-        found = {"username": self.name, "uid": self.uid, "groups": list(self.groups), "extra": extra}
-        return {name: value for name, value in found.items() if value}
-
-
-ANONYMOUS = User("system:anonymous", ("system:unauthenticated",))
 #: The apiserver's own identity, for objects that it creates at start and for its clean-up.
 LOOPBACK = User("system:apiserver", ("system:masters", "system:authenticated"))
 

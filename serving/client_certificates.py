@@ -1,4 +1,4 @@
-"""Checks client certificates: issued by a trusted authority, for client use, and valid now.
+"""Checks client certificates: issued by a trusted authority, for client use, and valid now; and whom they name.
 
 TLS has only verified that the client has the key. The issuer is checked here for each request, since a connection may
 outlive its certificate, and different authorities have different meanings.
@@ -6,17 +6,24 @@ outlive its certificate, and different authorities have different meanings.
 
 import logging
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from hashlib import sha256
 from pathlib import Path
+from urllib.parse import unquote
 
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from apimachinery.user import User
 from component_base import issuers
 from component_base.clock import Clock
 from component_base.free_memory import empty_at_rest
+from component_base.pki import common_name, organizations
 
+CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
+UID_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")  # kubernetes.io's own subject attribute
 #: Enough for all nodes of a large cluster. They ask in turn, so with fewer places each would find its own taken.
 REMEMBERED = 20_000
 REMEMBERED_BETWEEN = 16
@@ -115,3 +122,49 @@ def _for_clients(certificate: x509.Certificate) -> bool:
     except ValueError:
         return False
     return ExtendedKeyUsageOID.CLIENT_AUTH in purposes or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in purposes
+
+
+def user_of(certificate: x509.Certificate, der: bytes) -> User | None:
+    """The common name with the organizations as groups; None without a common name. Raises CertificateRefused."""
+    name = common_name(certificate.subject)
+    if not name:
+        return None
+    uids = [str(attribute.value) for attribute in certificate.subject.get_attributes_for_oid(UID_OID)]
+    if len(uids) > 1:
+        raise CertificateRefused("expected 1 UID, but found multiple")
+    if uids and not uids[0]:
+        raise CertificateRefused("UID cannot be an empty string")
+    extra = {CREDENTIAL_ID: (f"X509SHA256={sha256(der).hexdigest()}",)}
+    return User(name, organizations(certificate.subject), "".join(uids), extra)
+
+
+@dataclass(frozen=True, slots=True)
+class HeaderNames:
+    """Where front proxies name their users: lower-case header names, in the order in which they are tried."""
+
+    username: Sequence[str] = ()
+    uid: Sequence[str] = ()
+    group: Sequence[str] = ()
+    extra_prefix: Sequence[str] = ()
+    #: The common names that proxies may have; empty: any.
+    proxies: Sequence[str] = ()
+
+    def named(self, headers: Mapping[str, str]) -> str:
+        return _first(headers, self.username)
+
+    def user(self, proxy: x509.Certificate, headers: Mapping[str, str]) -> User | None:
+        """For whom a verified proxy asks. Repeated headers are joined by line breaks. Raises CertificateRefused."""
+        if self.proxies and common_name(proxy.subject) not in self.proxies:
+            raise CertificateRefused(f"x509: subject with cn={common_name(proxy.subject)} is not in the allowed list")
+        groups = tuple(part for name in self.group for part in headers.get(name, "").split("\n") if part)
+        extra: dict[str, tuple[str, ...]] = {}
+        for prefix in self.extra_prefix:
+            for name, value in headers.items():
+                if name.startswith(prefix):
+                    key = unquote(name[len(prefix) :]).lower()
+                    extra[key] = (*extra.get(key, ()), *value.split("\n"))
+        return User(name, groups, _first(headers, self.uid), extra) if (name := self.named(headers)) else None
+
+
+def _first(headers: Mapping[str, str], names: Sequence[str]) -> str:
+    return next((headers[name].partition("\n")[0] for name in names if headers.get(name)), "")

@@ -7,34 +7,22 @@ apiserver does not answer, only requests with cached answers are allowed.
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
-from cryptography import x509
-
+from apimachinery.user import ANONYMOUS, User
 from component_base.clock import Clock
-from component_base.pki import common_name, organizations
 from component_base.remembered import Remembered
 from kubeclient.failures import failures
 from kubeclient.rest import RestClient
+from serving.client_certificates import CertificateRefused
 
 log = logging.getLogger(__name__)
 
 TOKEN_SECONDS = 120.0
 ALLOWED_SECONDS = 300.0
 DENIED_SECONDS = 30.0
-ANONYMOUS = "system:anonymous"
-
-
-@dataclass(frozen=True, slots=True)
-class User:
-    name: str
-    groups: tuple[str, ...] = ()
-    uid: str = ""
-    extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
-
-
-#: Returns the user of a certificate; also gets the others that were sent, and the headers by lower-case name.
+#: The user of a certificate, the others that were sent, and the headers by lower-case name. Raises CertificateRefused.
 Who = Callable[[bytes, Sequence[bytes], Mapping[str, str]], User | None]
 
 
@@ -90,15 +78,17 @@ class DelegatedAuth:
     ) -> User | None:
         """None if the answer must be 401. `headers` by lower-case name; `others`: more certificates that were sent."""
         if certificate is not None and self._who is not None:
-            user = self._who(certificate, others, headers)
-            if user is not None:
-                return user
+            try:
+                if (user := self._who(certificate, others, headers)) is not None:
+                    return replace(user, groups=(*user.groups, "system:authenticated"))
+            except CertificateRefused as error:
+                log.info("a client's certificate is refused: %s", error)
         scheme, _, token = headers.get("authorization", "").partition(" ")
         if self._takes_tokens and scheme.lower() == "bearer" and token.strip():
             return await self._review(token.strip())
         if certificate is not None:
             return None  # refuse instead of treating it as anonymous: this client believes it has an identity
-        return User(ANONYMOUS, ("system:unauthenticated",)) if self._anonymous else None
+        return ANONYMOUS if self._anonymous else None
 
     async def authorize(self, user: User, attributes: ResourceAttributes | PathAttributes) -> tuple[bool, str]:
         """Whether the user has the right, and a reason for people to read. Raises NotAsked."""
@@ -133,24 +123,15 @@ class DelegatedAuth:
         if not status.get("authenticated"):
             return None
         found = status.get("user") or {}
-        extra = tuple((k, tuple(v)) for k, v in sorted((found.get("extra") or {}).items()))
+        extra = {key: tuple(values) for key, values in (found.get("extra") or {}).items()}
         user = User(found.get("username", ""), tuple(found.get("groups") or ()), found.get("uid", ""), extra)
         self._tokens.put(token, user, TOKEN_SECONDS)
         return user
 
 
-def certificate_user(certificate: x509.Certificate) -> User:
-    """The user is the common name and the groups are the organizations, as in every Kubernetes service."""
-    subject = certificate.subject
-    return User(common_name(subject), (*organizations(subject), "system:authenticated"))
-
-
 def _question(user: User, attributes: ResourceAttributes | PathAttributes) -> dict[str, Any]:
-    spec: dict[str, Any] = {"user": user.name, "groups": list(user.groups)}
-    if user.uid:
-        spec["uid"] = user.uid
-    if user.extra:
-        spec["extra"] = {key: list(values) for key, values in user.extra}
+    spec = user.info()
+    spec["user"] = spec.pop("username", "")
     if isinstance(attributes, PathAttributes):
         spec["nonResourceAttributes"] = {"path": attributes.path, "verb": attributes.verb}
     else:

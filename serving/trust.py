@@ -7,58 +7,24 @@ certificates, and the one of proxies that name their users in headers.
 import json
 import logging
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
-from urllib.parse import unquote
 
 from cryptography import x509
 
+from apimachinery.user import User
 from component_base.clock import Clock
 from component_base.linux import memory_file
-from component_base.pki import CertificateAuthority, common_name
+from component_base.pki import CertificateAuthority
 from kubeclient.failures import failures
 from kubeclient.rest import RestClient
-from serving.client_certificates import AuthorityPool, CertificateRefused
-from serving.delegated import User, certificate_user
+from serving.client_certificates import AuthorityPool, CertificateRefused, HeaderNames, user_of
 
 log = logging.getLogger(__name__)
 
 CONFIG_MAP = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication"
 REFRESH_SECONDS, RETRY_SECONDS = 60.0, 5.0
-
-
-@dataclass(frozen=True, slots=True)
-class Proxies:
-    """The allowed common names of proxies, and the headers (lower case) in which they name the user."""
-
-    allowed_names: Sequence[str] = ()
-    username: Sequence[str] = ()
-    group: Sequence[str] = ()
-    extra_prefix: Sequence[str] = ()
-
-    @classmethod
-    def read(cls, data: Mapping[str, str]) -> "Proxies":
-        """Raises ValueError if the data do not have the apiserver's format."""
-        return cls(
-            _words(data, "requestheader-allowed-names"),
-            _headers(data, "requestheader-username-headers"),
-            _headers(data, "requestheader-group-headers"),
-            _headers(data, "requestheader-extra-headers-prefix"),
-        )
-
-    def user(self, certificate: x509.Certificate, headers: Mapping[str, str]) -> User | None:
-        """The user on whose behalf this proxy sends the request. Repeated headers are joined by line breaks."""
-        if self.allowed_names and common_name(certificate.subject) not in self.allowed_names:
-            return None
-        name = next((headers[header] for header in self.username if headers.get(header)), "")
-        groups = (group for header in self.group for group in headers.get(header, "").split("\n") if group)
-        extra = (
-            (unquote(header.removeprefix(prefix)).lower(), tuple(value.split("\n")))
-            for prefix in self.extra_prefix
-            for header, value in sorted(headers.items())
-            if header.startswith(prefix)
-        )
-        return User(name, (*groups, "system:authenticated"), extra=tuple(extra)) if name else None
 
 
 class KnownClients:
@@ -67,18 +33,10 @@ class KnownClients:
     def __init__(self, file: Path, clock: Clock) -> None:
         """Raises FileNotFoundError, or ValueError naming the file."""
         self.file = file
-        self._pool = AuthorityPool(file, clock)
-
-    def certificate(self, der: bytes, others: Sequence[bytes]) -> x509.Certificate | None:
-        try:
-            return self._pool.verify(der, others)
-        except CertificateRefused as error:
-            log.info("a client's certificate is refused: %s", error)
-            return None
+        self.pool = AuthorityPool(file, clock)
 
     def user(self, der: bytes, others: Sequence[bytes], headers: Mapping[str, str]) -> User | None:
-        found = self.certificate(der, others)
-        return certificate_user(found) if found is not None else None
+        return user_of(self.pool.verify(der, others), der)
 
 
 def lasting_file(content: bytes) -> Path:
@@ -96,7 +54,7 @@ class ClusterTrust:
         # TLS requests client certificates only if it has an authority. Nobody has the key of this one.
         nobody = CertificateAuthority.create("nobody yet", clock=clock).certificate_pem
         self._looks_for_clients = clients is None
-        self._names = Proxies()
+        self._names = HeaderNames()
         self._proxies = KnownClients(lasting_file(nobody), clock)
         self._clients = KnownClients(clients or lasting_file(nobody), clock)
 
@@ -105,10 +63,10 @@ class ClusterTrust:
         return self._clients.file, self._proxies.file
 
     def user(self, der: bytes, others: Sequence[bytes], headers: Mapping[str, str]) -> User | None:
-        names_somebody = any(headers.get(header) for header in self._names.username)
-        proxy = self._proxies.certificate(der, others) if names_somebody else None
-        found = self._names.user(proxy, headers) if proxy is not None else None
-        return found or self._clients.user(der, others, headers)
+        if self._names.named(headers):
+            with suppress(CertificateRefused):  # an ordinary client is itself, whatever it sends
+                return self._names.user(self._proxies.pool.verify(der, others), headers)
+        return self._clients.user(der, others, headers)
 
     async def follow(self) -> None:
         """Runs for ever; while the apiserver does not answer, the last known authorities stay valid."""
@@ -123,7 +81,9 @@ class ClusterTrust:
     async def look(self) -> None:
         """Raises StatusError, a transport error, or ValueError if the data do not have the apiserver's format."""
         data = (await self._client.get(CONFIG_MAP)).get("data") or {}
-        names = Proxies.read(data)
+        keys = "username-headers", "uid-headers", "group-headers", "extra-headers-prefix"
+        headers = ([name.lower() for name in _words(data, f"requestheader-{key}")] for key in keys)
+        names = replace(HeaderNames(*headers), proxies=_words(data, "requestheader-allowed-names"))
         if pem := data.get("requestheader-client-ca-file", ""):
             self._proxies = self._known(self._proxies, pem.encode())
             self._names = names
@@ -144,7 +104,3 @@ def _words(data: Mapping[str, str], key: str) -> tuple[str, ...]:
     if not isinstance(found, list):
         raise ValueError(f"{key} is no list")
     return tuple(map(str, found))
-
-
-def _headers(data: Mapping[str, str], key: str) -> tuple[str, ...]:
-    return tuple(name.lower() for name in _words(data, key))

@@ -9,7 +9,6 @@ from typing import Any
 
 from apimachinery.errors import StatusError
 from apiserver.aggregation.backends import AggregatedServer
-from apiserver.authn.certificates import HeaderNames
 from apiserver.ports import User
 from apiserver.proxy import forward
 from apiserver.proxy.forward import HOP, forwarded, join, while_present
@@ -19,6 +18,7 @@ from apiserver.request.head import uri_of
 from apiserver.webhooks.services import Address, ServiceResolver, describe
 from component_base import server_trust
 from component_base.late_httpx import httpx
+from serving.client_certificates import HeaderNames
 
 TEXT = "text/plain; charset=utf-8"
 _OPTIONS = [(b"x-content-type-options", b"nosniff")]

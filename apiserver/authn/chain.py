@@ -12,6 +12,7 @@ from typing import Protocol
 from apimachinery import errors
 from apimachinery.fields import aggregate
 from apiserver.ports import ANONYMOUS, Authenticator, Credentials, User
+from serving.client_certificates import CertificateRefused
 
 log = logging.getLogger(__name__)
 
@@ -106,7 +107,7 @@ class RequestAuthenticator:
         for member in self.members:
             try:
                 user = await member.authenticate(credentials)
-            except TokenRefused as refusal:  # remembered, as a later authenticator may still accept the client
+            except (TokenRefused, CertificateRefused) as refusal:  # a later authenticator may still accept the client
                 refusals[str(refusal)] = None
                 continue
             if user is not None:

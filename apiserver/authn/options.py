@@ -3,7 +3,7 @@
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from apiserver.authn.certificates import ClientCertificates, HeaderNames, RequestHeader
+from apiserver.authn.certificates import ClientCertificates, RequestHeader
 from apiserver.authn.chain import BearerToken, OwnAudience, RequestAuthenticator, TokenAuthenticator, TokenChain
 from apiserver.authn.kept_tokens import VERSIONS, BootstrapTokens, TokenFile, TokenWebhook
 from apiserver.authn.service_account import ServiceAccountTokens
@@ -12,7 +12,7 @@ from apiserver.webhooks.reviews import ReviewClient
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
-from serving.client_certificates import AuthorityPool
+from serving.client_certificates import AuthorityPool, HeaderNames
 
 if TYPE_CHECKING:
     from apiserver.authn.oidc.options import Issuers
@@ -66,7 +66,7 @@ def build(values: Values, objects: Objects, clock: Clock, issued: "Issuers | Non
     members: list[Authenticator] = []
     if values["requestheader-client-ca-file"]:
         pool = AuthorityPool(values["requestheader-client-ca-file"], clock)
-        members.append(RequestHeader(pool, values["requestheader-allowed-names"], header_names(values)))
+        members.append(RequestHeader(pool, header_names(values)))
     if values["client-ca-file"]:
         members.append(ClientCertificates(AuthorityPool(values["client-ca-file"], clock)))
     tokens = TokenChain(token_members(values, objects, clock, issued))
@@ -119,6 +119,7 @@ def header_names(values: Values) -> HeaderNames:
         lower("requestheader-uid-headers"),
         lower("requestheader-group-headers"),
         lower("requestheader-extra-headers-prefix"),
+        values["requestheader-allowed-names"],
     )
 
 

@@ -13,13 +13,13 @@ from math import inf
 from typing import Any
 
 from apimachinery import Obj, names, timestamps
-from apiserver.authn.certificates import CREDENTIAL_ID
 from apiserver.authn.chain import TokenIdentity, TokenRefused
 from apiserver.ports import Objects, User
 from component_base import jwt
 from component_base.clock import Clock
 from component_base.tallies import Counter
 from kinds.resources import require
+from serving.client_certificates import CREDENTIAL_ID
 
 log = logging.getLogger(__name__)
 

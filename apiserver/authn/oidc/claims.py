@@ -5,10 +5,10 @@ from typing import Any
 
 from apimachinery.cel.environment import Budget, Program
 from apimachinery.cel.errors import CelError
-from apiserver.authn.certificates import CREDENTIAL_ID
 from apiserver.authn.chain import TokenRefused
 from apiserver.authn.oidc.configuration import JwtAuthenticator, compiled
 from apiserver.ports import User
+from serving.client_certificates import CREDENTIAL_ID
 
 Claims = Mapping[str, Any]
 

@@ -17,7 +17,6 @@ from apiserver.aggregation.availability import PASSED, available, unreachable
 from apiserver.aggregation.backends import AggregatedServer, Backends, backend_of
 from apiserver.aggregation.documents import STALE, RemoteDiscovery, added
 from apiserver.aggregation.forwarding import BackendTransport, Forwarder, escaped, identity
-from apiserver.authn.certificates import HeaderNames
 from apiserver.catalog import Catalog
 from apiserver.discovery.serve import from_legacy
 from apiserver.openapi.whole import mark
@@ -26,6 +25,7 @@ from apiserver.proxy.target import Transport
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.request.exchange import Exchange
 from apiserver.webhooks.services import Address
+from serving.client_certificates import HeaderNames
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
 GROUP = "apiregistration.k8s.io"

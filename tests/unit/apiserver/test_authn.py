@@ -135,13 +135,12 @@ class TestCertificates:
         self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
     ) -> None:
         nodes = [der(authority.issue(f"system:node:n{number}", ["system:nodes"]).certificate) for number in range(1000)]
-        monkeypatch.setattr(issuers, "_has_issued", checks := Mock(wraps=issuers._has_issued))
-        monkeypatch.setattr(issuers, "PolicyBuilder", searches := Mock(wraps=issuers.PolicyBuilder))
+        monkeypatch.setattr(issuers, "find", searches := Mock(wraps=issuers.find))
         for certificate in nodes * 2:
             user = await chain.authenticate(Credentials({}, certificate))
             assert user is not None
             assert "system:nodes" in user.groups
-        assert (checks.call_count, searches.call_count) == (1000, 0)
+        assert searches.call_count == 1000
 
     async def test_authorities_can_be_exchanged(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, tmp_path: Path, clock: ManualClock

@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 
 import pytest
 
+from apimachinery.user import User
 from component_base.clock import SystemClock
 from kubelet.server.app import KubeletError, log_options
 from kubelet.server.front import VERBS, Guard, subresources
@@ -15,7 +16,7 @@ from kubelet.server.logs import LineFilter, LogOptions, read_log, tail_offset
 from kubelet.server.stats import Sample, Usage, resource_metrics
 from kubelet.server.streams import join
 from kubelet.server.summary import summary
-from serving.delegated import NotAsked, ResourceAttributes, User
+from serving.delegated import NotAsked, ResourceAttributes
 from serving.health import answer
 from serving.splice import Connection
 

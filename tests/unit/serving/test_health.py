@@ -7,12 +7,15 @@ import httpx
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 
 from apimachinery import errors
-from component_base.pki import CertificateAuthority
+from apimachinery.user import User
+from component_base.pki import CertificateAuthority, subject_name
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from serving.delegated import DelegatedAuth, NotAsked, ResourceAttributes, User
+from serving.client_certificates import CREDENTIAL_ID
+from serving.delegated import DelegatedAuth, NotAsked, ResourceAttributes
 from serving.health import HealthApp
 from serving.trust import CONFIG_MAP, ClusterTrust
 from tests.manual_clock import ManualClock
@@ -136,6 +139,7 @@ def published(clients: CertificateAuthority, proxies: CertificateAuthority) -> d
         "requestheader-client-ca-file": proxies.certificate_pem.decode(),
         "requestheader-allowed-names": '["front-proxy-client"]',
         "requestheader-username-headers": '["X-Remote-User"]',
+        "requestheader-uid-headers": '["X-Remote-Uid"]',
         "requestheader-group-headers": '["X-Remote-Group"]',
         "requestheader-extra-headers-prefix": '["X-Remote-Extra-"]',
     }
@@ -155,17 +159,24 @@ async def test_clients_of_the_apiserver_are_known_by_their_certificates() -> Non
     await trust.look()
     assert [file.read_bytes() for file in trust.files] == [clients.certificate_pem, proxies.certificate_pem]
 
-    def who(authority: CertificateAuthority, name: str, **headers: str) -> User | None:
-        pem = authority.issue(name, ["devs"]).certificate
+    async def who(authority: CertificateAuthority, name: str, **headers: str) -> User | None:
+        organization = x509.NameAttribute(x509.NameOID.ORGANIZATION_NAME, "devs")
+        subject = subject_name(name, ["devs"]) if name else x509.Name([organization])
+        pem = authority.sign(ec.generate_private_key(ec.SECP256R1()).public_key(), subject)
         der = x509.load_pem_x509_certificate(pem).public_bytes(serialization.Encoding.DER)
-        return trust.user(der, (), {key.replace("_", "-"): value for key, value in headers.items()})
+        sent = {key.replace("_", "-"): value for key, value in headers.items()}
+        return await DelegatedAuth(client, clock, who=trust.user).authenticate(sent, der)
 
-    assert who(clients, "ann", x_remote_user="root") == User("ann", ("devs", "system:authenticated"))
-    behind = who(proxies, "front-proxy-client", x_remote_user="bob", x_remote_group="a\nb", x_remote_extra_k="v")
-    assert behind == User("bob", ("a", "b", "system:authenticated"), extra=(("k", ("v",)),))
-    assert who(proxies, "another", x_remote_user="bob") is None
-    assert who(proxies, "front-proxy-client") is None
-    assert who(CertificateAuthority.create("clients", clock=clock), "ann") is None
+    ann = await who(clients, "ann", x_remote_user="root")
+    assert ann is not None
+    assert (ann.name, ann.groups, list(ann.extra)) == ("ann", ("devs", "system:authenticated"), [CREDENTIAL_ID])
+    named = {"x_remote_user": "bob", "x_remote_uid": "7", "x_remote_group": "a\nb", "x_remote_extra_k": "v"}
+    behind = await who(proxies, "front-proxy-client", **named)
+    assert behind == User("bob", ("a", "b", "system:authenticated"), "7", {"k": ("v",)})
+    assert await who(proxies, "another", x_remote_user="bob") is None
+    assert await who(proxies, "front-proxy-client") is None
+    assert await who(clients, "") is None, "as for the apiserver, groups without a name are nobody"
+    assert await who(CertificateAuthority.create("clients", clock=clock), "ann") is None
 
 
 async def test_a_stranger_with_a_certificate_is_told_so_unless_he_has_a_token(auth: DelegatedAuth) -> None:

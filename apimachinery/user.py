@@ -1,0 +1,23 @@
+"""Who has sent a request, as the apiserver and all other services with a port see it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from apimachinery import Obj
+
+
+@dataclass(frozen=True, slots=True)
+class User:
+    name: str
+    groups: tuple[str, ...] = ()
+    uid: str = ""
+    extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def info(self) -> Obj:
+        """A `UserInfo` of authentication.k8s.io, without empty fields."""
+        extra = {key: list(values) for key, values in self.extra.items()}
+        found = {"username": self.name, "uid": self.uid, "groups": list(self.groups), "extra": extra}
+        return {name: value for name, value in found.items() if value}
+
+
+ANONYMOUS = User("system:anonymous", ("system:unauthenticated",))

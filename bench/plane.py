@@ -53,8 +53,9 @@ class Plane(ExitStack):
         self._folder, self.upstream, self._flags = folder, upstream, flags
         self._election = "--leader-elect-retry-period=5s" if elects else "--leader-elect=false"
         self._certificates = certificates or Certificates.create(folder / "pki", MASTERS)  # whose requests never wait
-        (folder / "proxies.crt").write_bytes(CertificateAuthority.create("front-proxy-ca").certificate_pem)
-        self._flags += (f"--requestheader-client-ca-file={folder / 'proxies.crt'}",)  # as under `skiff up`
+        if not (proxies := self._certificates.folder / "front-proxy-ca.crt").exists():  # planes may share the folder
+            proxies.write_bytes(CertificateAuthority.create("front-proxy-ca").certificate_pem)
+        self._flags = f"--requestheader-client-ca-file={proxies}", *flags  # as under `skiff up`
         program, port = str(upstream / "etcd") if upstream else "ours", free_port()
         self.store = self.enter_context(start_store(folder, port, program, *self._reach_store(port)))
         self.processes: dict[str, Running] = {"store": self.store}

@@ -123,6 +123,7 @@ def _part_at(typed: Field, step: str) -> Field:
 def element(item: Any, typed: Field) -> str:
     """The path element of a list item; missing keys are left out. Check the item with `no_element` first."""
     names = _key_names(typed)
+    item = item.value if isinstance(item, Respelled) else item  # an atomic one, such as an owner with a null in it
     if not names:
         return fieldset.value(item)
     if not isinstance(item, dict):

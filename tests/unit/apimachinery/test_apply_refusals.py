@@ -119,3 +119,21 @@ def test_the_stored_object_is_read_before_the_configuration(live: dict[str, Any]
     with pytest.raises(StatusError) as caught:
         apply(accounts, {**head, **live}, config, "one", False, T1)
     assert (caught.value.code, caught.value.message) == (400, text)
+
+
+def test_an_atomic_item_may_have_a_null_in_it() -> None:
+    """Clients in Python write unset fields so. The null makes it another item than the stored one, as for upstream."""
+    owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": "o", "uid": "u"}
+    metadata = {"name": "x", "ownerReferences": [owner | {"controller": None}]}
+    config = {
+        "apiVersion": "v1",
+        "kind": "ServiceAccount",
+        "metadata": metadata,
+        "secrets": [{"name": "s", "uid": None}],
+    }
+    accounts, made = require("v1", "serviceaccounts"), None
+    for now in (T1, T2):
+        made = apply(accounts, made, config, "a", False, now)
+        assert (made["metadata"]["ownerReferences"], made["secrets"]) == ([owner], [{"name": "s"}])
+    with pytest.raises(StatusError, match=r'conflicts with "a"'):
+        apply(accounts, made, config, "b", False, T2)

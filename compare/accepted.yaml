@@ -93,24 +93,18 @@
     upstream: 'Invalid value: "{'
   - fields: ['body.details.causes[].message']
     upstream: 'Invalid value: [{"'
+  - fields: ['body.details.causes[].message']
+    upstream: 'Duplicate value: {"'
+  - fields: ['body.details.causes[].message']
+    upstream: 'Unsupported value: {"'
 - reason: changes are told field by field
   where:
   - fields: ['body.details.causes[].message']
     upstream: 'Forbidden: pod updates may not change'
   - fields: ['body.details.causes[].message']
     upstream: 'Forbidden: spec is immutable after'
-- reason: an object is quoted as its client wrote it, not as upstream's internal type
-  where:
-  - fields: ['body.details.causes[].message']
-    upstream: 'Duplicate value: {"'
-- reason: changes are told field by field
-  where:
   - fields: ['body.details.causes[].message']
     upstream: 'Forbidden: spec.persistentvolumesource is'
-- reason: an object is quoted as its client wrote it, not as upstream's internal type
-  where:
-  - fields: ['body.details.causes[].message']
-    upstream: 'Unsupported value: {"'
 - reason: each server has an address of its own
   where:
   - fields: ['body.serverAddressByClientCIDRs[].serverAddress']
@@ -122,16 +116,19 @@
   - fields: ['object.metadata.managedFields[].fieldsV1.f:metadata.f:annotations']
     ours: <absent>
     theirs: f:autoscaling.alpha.kubernetes.io/current-metrics
+  - fields: ['object.metadata.managedFields[].fieldsV1.f:metadata']
+    ours: <absent>
+    theirs: f:autoscaling.alpha.kubernetes.io/current-metrics
+  - fields: ['body, items']
+    theirs: f:autoscaling.alpha.kubernetes.io/current-metrics
+    kind: HorizontalPodAutoscaler
+  - fields: ['object.metadata.managedFields[].fieldsV1.f:metadata.f:annotations.f:autoscaling.alpha.kubernetes.io/current-metrics']
+    ours: <absent>
 - reason: 'who writes the same sources again does not take them over: a divisor that is left out is 0'
   where:
   - fields: ['object.metadata.managedFields, items']
     ours: f:sources
     theirs: f:sources
-- reason: nobody owns an annotation that the object never gets
-  where:
-  - fields: ['object.metadata.managedFields[].fieldsV1.f:metadata']
-    ours: <absent>
-    theirs: f:autoscaling.alpha.kubernetes.io/current-metrics
 - reason: a watch describes its columns once
   where:
   - fields: ['body[].object.columnDefinitions']
@@ -165,6 +162,18 @@
   - fields: [status]
     upstream: '200'
     ours: '409 Apply failed with 1 conflict: conflict with "kube-apiserver"'
+  - fields: ['body, items']
+    ours: f:aggregationRule
+    kind: ClusterRole
+  - fields: ['object.metadata.managedFields[].time']
+    ours: <now>
+    kind: ClusterRole
+  - fields: [body.message]
+    upstream: 'Apply failed with 1 conflict: conflict with "compare"'
+    ours: conflict with "kube-apis
+  - fields: ['body.details.causes[].message']
+    upstream: conflict with "compare"
+    ours: conflict with "kube-apiserver"
 - reason: the zero time is none
   where:
   - fields: [status]
@@ -246,29 +255,58 @@
   where:
   - fields: ['body, items']
     kind: PersistentVolumeClaim
-- reason: nobody owns an annotation that the object never gets
-  where:
-  - fields: ['body, items']
-    theirs: f:autoscaling.alpha.kubernetes.io/current-metrics
-    kind: HorizontalPodAutoscaler
-  - fields: ['object.metadata.managedFields[].fieldsV1.f:metadata.f:annotations.f:autoscaling.alpha.kubernetes.io/current-metrics']
-    ours: <absent>
 - reason: an empty list sets nothing
   where:
   - fields: ['body.details.causes, items']
     theirs: only one of `sharedCounters` or `devices`
     kind: ResourceSlice
-- reason: a patch is quoted as it came
-  where:
-  - fields: ['body.details.causes[].message']
-    ours: <nil>
-- reason: an empty list sets nothing
-  where:
   - fields: ['body.details.causes[].message']
     upstream: 'Invalid value: []: must have exactly one version marked'
   - fields: [object.status.conditions]
     upstream: '[]'
     ours: None
+  - fields: [status]
+    upstream: '422 '
+    ours: '20'
+    theirs: claims may not be set for Resources at pod-level
+    sent: '"claims":\[\]'
+  - fields: ['body.details.causes, items']
+    theirs: claims may not be set for Resources at pod-level
+    sent: '"claims":\[\]'
+  - fields: [status]
+    ours: '20'
+    theirs: only one of `sharedCounters` or `devices` is allowed
+  - fields: [status]
+    upstream: '422 '
+    ours: '20'
+    theirs: 'spec.metadata.finalizers: Forb'
+  - fields: [status]
+    upstream: '422 '
+    ours: '20'
+    theirs: 'spec.metadata.managedFields: Forb'
+  - fields: [status]
+    upstream: '422 '
+    ours: '20'
+    theirs: 'spec.metadata.ownerReferences: Forb'
+  - fields: ['body.details.causes, items']
+    theirs: 'spec.metadata.finalizers'', ''message'': ''Forbidden: cannot be'
+  - fields: ['body.details.causes, items']
+    theirs: 'spec.metadata.managedFields'', ''message'': ''Forbidden: cannot be'
+  - fields: ['body.details.causes, items']
+    theirs: 'spec.metadata.ownerReferences'', ''message'': ''Forbidden: cannot be'
+  - fields: [object.metadata.generation]
+    kind: NetworkPolicy
+  - fields: [object.metadata.generation]
+    kind: ValidatingWebhookConfiguration
+  - fields: [object.metadata.generation]
+    kind: MutatingWebhookConfiguration
+  - fields: ['body, items']
+    ours: generation
+    kind: NetworkPolicy
+- reason: a patch is quoted as it came
+  where:
+  - fields: ['body.details.causes[].message']
+    ours: <nil>
 - reason: a definition whose conditions somebody takes away is judged again, and goes on to be served
   where:
   - fields: ['object.status.conditions, items']
@@ -291,14 +329,6 @@
   where:
   - fields: [headers.warning, 'headers.warning[]', 'headers.warning, items']
     kind: ReplicationController
-- reason: aggregated roles are complete as soon as the server is, without another controller
-  where:
-  - fields: ['body, items']
-    ours: f:aggregationRule
-    kind: ClusterRole
-  - fields: ['object.metadata.managedFields[].time']
-    ours: <now>
-    kind: ClusterRole
 - reason: a field is called as its client knows it
   where:
   - fields: ['body.details.causes, items']
@@ -325,6 +355,9 @@
     kind: shared-pods-a
   - fields: [replicas]
     kind: shared-pods-b
+  - fields: ['conditions[]', 'events[]']
+    ours: controlled by multiple HPAs
+    theirs: controlled by multiple HPAs
 - reason: 'whom a pod that awaits its claim could displace: upstream says that something was "not found"'
   where:
   - fields: ['Event.messages[]', 'Pod.status.conditions[].message', 'Pod[].status.conditions[].message']
@@ -333,6 +366,9 @@
 - reason: every change of endpoints tells its moment, that of a selector too
   where:
   - fields: [EndpointSlice.metadata.annotations]
+    upstream: <absent>
+    ours: last-change-trigger-time
+  - fields: [Endpoints.metadata.annotations]
     upstream: <absent>
     ours: last-change-trigger-time
 - reason: a pod that was not ready when it ended is no endpoint; upstream notices that with the next change of the Service
@@ -378,16 +414,6 @@
 - reason: the condition that was written last comes last, and ours are written less often
   where:
   - fields: ['Deployment.status.conditions, order']
-- reason: every change of endpoints tells its moment, that of a selector too
-  where:
-  - fields: [Endpoints.metadata.annotations]
-    upstream: <absent>
-    ours: last-change-trigger-time
-- reason: which of the two is named first is chance
-  where:
-  - fields: ['conditions[]', 'events[]']
-    ours: controlled by multiple HPAs
-    theirs: controlled by multiple HPAs
 - reason: since 1.37, autoscalers say whether they have scaled to zero (KEP-2021)
   where:
   - fields: ['conditions[]', 'HorizontalPodAutoscaler.status.conditions, items']
@@ -448,6 +474,36 @@
     upstream: '500 strconv.ParseUint: parsing '
   - fields: [status]
     upstream: '500 resourceVersion: Invalid value: '
+  - fields: [status]
+    upstream: '500 Internal error occurred: Object ''apiVersion'' is missing in '
+  - fields: [status]
+    upstream: '500 failed to create manager for existing fields: '
+  - fields: [status]
+    ours: '422 '
+    theirs: '500 strconv.ParseUint: parsing '
+  - fields: [status]
+    ours: '422 '
+    theirs: 500 expected a []interface {}, but received
+  - fields: [status]
+    ours: '422 '
+    theirs: '500 duplicate nodePort: '
+  - fields: [status]
+    ours: '400 map: '
+    theirs: '500 map: '
+  - fields: [status]
+    upstream: '500 Non-matching dry-run options in request and content: '
+  - fields: [status]
+    upstream: 500 resource name may not be empty
+  - fields: [status]
+    upstream: '500 The order in patch list:'
+  - fields: [status]
+    upstream: 500 merging lists cannot yet be specified in the patch
+  - fields: [status]
+    ours: '422 Binding '
+    theirs: 500 target.
+  - fields: [status]
+    ours: '422 Binding '
+    theirs: 500 [target.
 - reason: the zero time asks for nothing
   where:
   - fields: [status]
@@ -469,51 +525,10 @@
   - fields: ['body.items, items', 'body.rows, items']
     theirs: The default ServiceCIDR [] does not match
     kind: documents
-- reason: an empty list sets nothing
-  where:
-  - fields: [status]
-    upstream: '422 '
-    ours: '20'
-    theirs: claims may not be set for Resources at pod-level
-    sent: '"claims":\[\]'
-  - fields: ['body.details.causes, items']
-    theirs: claims may not be set for Resources at pod-level
-    sent: '"claims":\[\]'
 - reason: amounts beyond 1e300 fit into no number that a program computes with
   where:
   - fields: [status]
     ours: 'unable to parse quantity''s suffix: exponents end at 300'
-- reason: a 500 means that the server has failed, and here the client has
-  where:
-  - fields: [status]
-    upstream: '500 Internal error occurred: Object ''apiVersion'' is missing in '
-- reason: an empty list sets nothing
-  where:
-  - fields: [status]
-    ours: '20'
-    theirs: only one of `sharedCounters` or `devices` is allowed
-  - fields: [status]
-    upstream: '422 '
-    ours: '20'
-    theirs: 'spec.metadata.finalizers: Forb'
-  - fields: [status]
-    upstream: '422 '
-    ours: '20'
-    theirs: 'spec.metadata.managedFields: Forb'
-  - fields: [status]
-    upstream: '422 '
-    ours: '20'
-    theirs: 'spec.metadata.ownerReferences: Forb'
-  - fields: ['body.details.causes, items']
-    theirs: 'spec.metadata.finalizers'', ''message'': ''Forbidden: cannot be'
-  - fields: ['body.details.causes, items']
-    theirs: 'spec.metadata.managedFields'', ''message'': ''Forbidden: cannot be'
-  - fields: ['body.details.causes, items']
-    theirs: 'spec.metadata.ownerReferences'', ''message'': ''Forbidden: cannot be'
-- reason: a 500 means that the server has failed, and here the client has
-  where:
-  - fields: [status]
-    upstream: '500 failed to create manager for existing fields: '
 - reason: a number that its field cannot hold is refused, where upstream stores another number
   where:
   - fields: [status]
@@ -527,28 +542,6 @@
   - fields: [status]
     upstream: 409 Apply failed
     ours: '400 failed to convert new object '
-- reason: a 500 means that the server has failed, and here the client has
-  where:
-  - fields: [status]
-    ours: '422 '
-    theirs: '500 strconv.ParseUint: parsing '
-  - fields: [status]
-    ours: '422 '
-    theirs: 500 expected a []interface {}, but received
-  - fields: [status]
-    ours: '422 '
-    theirs: '500 duplicate nodePort: '
-  - fields: [status]
-    ours: '400 map: '
-    theirs: '500 map: '
-  - fields: [status]
-    upstream: '500 Non-matching dry-run options in request and content: '
-  - fields: [status]
-    upstream: 500 resource name may not be empty
-  - fields: [status]
-    upstream: '500 The order in patch list:'
-  - fields: [status]
-    upstream: 500 merging lists cannot yet be specified in the patch
 - reason: 'what was sent empty is told as it is stored: absent'
   where:
   - fields: ['body.details.causes[].message']
@@ -566,14 +559,6 @@
   - fields: ['body.details.causes[].message']
     upstream: 'Invalid value: []'
     ours: 'Invalid value: null'
-- reason: an empty list sets nothing
-  where:
-  - fields: [object.metadata.generation]
-    kind: NetworkPolicy
-  - fields: [object.metadata.generation]
-    kind: ValidatingWebhookConfiguration
-  - fields: [object.metadata.generation]
-    kind: MutatingWebhookConfiguration
 - reason: a dry run is refused where the same request in earnest is
   where:
   - fields: [status]
@@ -589,27 +574,6 @@
   where:
   - fields: [body.message, status]
     theirs: 'yaml: found invalid Unicode character escape code'
-- reason: aggregated roles are complete as soon as the server is, without another controller
-  where:
-  - fields: [body.message]
-    upstream: 'Apply failed with 1 conflict: conflict with "compare"'
-    ours: conflict with "kube-apis
-  - fields: ['body.details.causes[].message']
-    upstream: conflict with "compare"
-    ours: conflict with "kube-apiserver"
-- reason: an empty list sets nothing
-  where:
-  - fields: ['body, items']
-    ours: generation
-    kind: NetworkPolicy
-- reason: a 500 means that the server has failed, and here the client has
-  where:
-  - fields: [status]
-    ours: '422 Binding '
-    theirs: 500 target.
-  - fields: [status]
-    ours: '422 Binding '
-    theirs: 500 [target.
 - reason: who asks for JSON may have keys in JSON
   where:
   - fields: [status]
@@ -626,6 +590,61 @@
   - fields: ['Event.messages[]']
     ours: 'were found to be unmanaged: its status'
     theirs: 'were found to be unmanaged. '
+- reason: selfLink has had no meaning since 1.20; upstream's dry runs still show what was sent
+  where:
+  - fields: [object.metadata.selfLink]
+    ours: <absent>
+- reason: of several mistakes all are named, where upstream often stops at the first; both refuse the object
+  where:
+  - fields: ['body.details.causes, items']
+    upstream: '[]'
+  - fields: ['body.details.causes, items']
+    ours: '[]'
+    theirs: must be a valid resource quantity
+- reason: an amount beyond 64 bits is an integer, though upstream's test for that overflows
+  where:
+  - fields: ['body.details.causes, items']
+    ours: '[]'
+    theirs: '"<beyond 64 bits>": must be an integer'
+  - fields: [status]
+    ours: '20'
+    theirs: '"<beyond 64 bits>": must be an integer'
+- reason: no program reads these sentences; they say the same
+  where:
+  - fields: ['body.details.causes[].message']
+    theirs: a valid C identifier must start with
+  - fields: ['body.details.causes[].message']
+    theirs: '`perDeviceNodeSelection` is set to true'
+  - fields: ['body.details.causes[].message']
+    theirs: 'error converting fieldPath: unsupported pod version'
+  - fields: ['body.details.causes[].message']
+    theirs: must start with slash
+  - fields: ['body.details.causes[].message']
+    theirs: "only divisor's values"
+  - fields: ['headers.warning[]']
+    theirs: hostIP set without hostPort
+- reason: no program reads why an object is another one than the client meant
+  where:
+  - fields: [body.message]
+    ours: 'Precondition failed: '
+- reason: a dry run of a create shows the object that would be stored, without a resourceVersion of the client's
+  where:
+  - fields: [body.metadata.resourceVersion]
+    ours: <absent>
+    sent: 'dryRun=All'
+- reason: no program reads why a node may not do something
+  where:
+  - fields: [object.status.reason, body.status.reason]
+    kind: SubjectAccessReview
+    ours: no relationship found between node
+- reason: the annotation has the same JSON in another order, and leaves out what is null
+  where:
+  - fields: [object.metadata.annotations.autoscaling.alpha.kubernetes.io/behavior]
+    kind: HorizontalPodAutoscaler
+- reason: etcd 3.4 does not tell its progress, which upstream needs for the first events of a watch
+  where:
+  - fields: ['body, items', body]
+    theirs: required storage feature RequestWatchProgress is disabled
 # What Kubernetes 1.37 changes, as long as the server to compare with is one of 1.36; each with the number of its change.
 - reason: 'new in 1.37: migrations (138560), device taint rules (138676), trust bundles (139437), pod certificates (139579)'
   where:
@@ -770,31 +789,6 @@
   - fields: ['conditions, items']
     upstream: '[]'
     ours: ScaledToZero=False NotScaledToZero
-- reason: selfLink has had no meaning since 1.20; upstream's dry runs still show what was sent
-  where:
-  - fields: [object.metadata.selfLink]
-    ours: <absent>
-- reason: of several mistakes all are named, where upstream often stops at the first; both refuse the object
-  where:
-  - fields: ['body.details.causes, items']
-    upstream: '[]'
-  - fields: ['body.details.causes, items']
-    ours: '[]'
-    theirs: must be a valid resource quantity
-- reason: no program reads these sentences; they say the same
-  where:
-  - fields: ['body.details.causes[].message']
-    theirs: a valid C identifier must start with
-  - fields: ['body.details.causes[].message']
-    theirs: '`perDeviceNodeSelection` is set to true'
-  - fields: ['body.details.causes[].message']
-    theirs: 'error converting fieldPath: unsupported pod version'
-  - fields: ['body.details.causes[].message']
-    theirs: must start with slash
-  - fields: ['body.details.causes[].message']
-    theirs: "only divisor's values"
-  - fields: ['headers.warning[]']
-    theirs: hostIP set without hostPort
 - reason: the controller that migrates stored objects is on by default since 1.37, with its rights (KEP-4192)
   where:
   - fields: [object.status.allowed, object.status.reason]
@@ -826,30 +820,11 @@
   - fields: [PersistentVolumeClaim.status.conditions, 'PersistentVolumeClaim[].status.conditions']
     upstream: <absent>
     ours: Unused
-- reason: no program reads why an object is another one than the client meant
-  where:
-  - fields: [body.message]
-    ours: 'Precondition failed: '
-- reason: a dry run of a create shows the object that would be stored, without a resourceVersion of the client's
-  where:
-  - fields: [body.metadata.resourceVersion]
-    ours: <absent>
-    sent: 'dryRun=All'
-- reason: no program reads why a node may not do something
-  where:
-  - fields: [object.status.reason, body.status.reason]
-    kind: SubjectAccessReview
-    ours: no relationship found between node
 - reason: certificates for pods are on by default since 1.37 (KEP-4317)
   where:
   - fields: [status]
     upstream: '200'
     ours: .podCertificate.
-- reason: the annotation has the same JSON in another order, and leaves out what is null
-  where:
-  - fields: [object.metadata.annotations.autoscaling.alpha.kubernetes.io/behavior]
-    kind: HorizontalPodAutoscaler
-- reason: etcd 3.4 does not tell its progress, which upstream needs for the first events of a watch
-  where:
-  - fields: ['body, items', body]
-    theirs: required storage feature RequestWatchProgress is disabled
+  - fields: [status]
+    upstream: '201'
+    ours: .podCertificate.

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
-from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, type_of
+from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, type_of, types
 from kinds.resources import RESOURCES
 from kubeclient.certificate_request import CertificateSubject, signing_request
 from tests.integration.apiserver import random_objects
@@ -62,19 +62,10 @@ NAMESPACE = "compare"
 
 def forget_newer_fields() -> None:
     """Takes them out of this process's types, so that no request has them."""
-    seen: set[SchemaNode] = set()
-    rest: list[SchemaNode | None] = [type_of(info.group, info.version, info.kind) for info in SERVED]
-    while rest:
-        node = rest.pop()
-        if node is None or node in seen:
-            continue
-        seen.add(node)
-        if isinstance(node, ObjectNode):
-            for name in [name for name, owners in _NEWER_FIELDS.items() if node.go_name in owners.split()]:
-                del node.fields[name]
-            rest += [one.node for one in node.fields.values()]
-        elif isinstance(node, ListNode | MapNode):
-            rest.append(node.element)
+    for node in types().by_name.values():
+        for name, owners in _NEWER_FIELDS.items():
+            if isinstance(node, ObjectNode) and node.go_name in owners.split():
+                node.fields.pop(name, None)
 
 
 @cache

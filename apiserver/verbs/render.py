@@ -9,6 +9,7 @@ import orjson
 from apimachinery import Obj, protobuf
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
+from apimachinery.schema import type_of
 from apiserver.registry import versions
 from apiserver.registry.versions import is_cached_version
 from apiserver.request.head import JSON, PROTOBUF, Representation
@@ -143,17 +144,19 @@ class Renderer:
         """The last event of a watch that must end with an error."""
         return self._frame("ERROR", orjson.dumps(error.body()))
 
-    def bookmark(self, revision: int, initial_end: bool) -> bytes:
+    def bookmark(self, revision: int, initial_end: bool, first: bool) -> bytes:
         metadata: Obj = {"resourceVersion": str(revision)}
         if initial_end:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
         obj: Obj = {"kind": self._info.kind, "apiVersion": self._info.api_version, "metadata": metadata}
         match self._shape.transform:
             case "Table":
-                head = self._table_head({"resourceVersion": str(revision)}, False)
+                head = self._table_head({"resourceVersion": str(revision)}, first)
                 obj = {**head, "rows": self._rows([virtual(obj)])}
             case "PartialObjectMetadata" | "PartialObjectMetadataList":
                 obj["kind"], obj["apiVersion"] = "PartialObjectMetadata", _META[self._shape.version]
+            case _ if node := type_of(self._info.group, self._info.version, self._info.kind):
+                node.complete(obj)
         return self._frame("BOOKMARK", orjson.dumps(obj))
 
     def _table(self, entry: CacheEntry, columns: bool) -> bytes:

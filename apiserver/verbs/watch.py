@@ -161,11 +161,15 @@ class WatchStream:
                 if piece:
                     await self._send(piece)
             if initial_at is not None and self.bookmarks:
-                await self._send(self.renderer.bookmark(initial_at, True))
+                await self._send(self._bookmark(initial_at, initial_end=True))
             await self._follow()
         finally:
             listening.cancel()
         await exchange.send({"type": "http.response.body", "body": b"" if self.packed is None else self.packed.end()})
+
+    def _bookmark(self, revision: int, initial_end: bool = False) -> bytes:
+        first, self.watcher.first = self.watcher.first, False
+        return self.renderer.bookmark(revision, initial_end, first)
 
     async def _send(self, data: bytes) -> None:
         """Raises TimeoutError when the client does not read: the connection ends, and what waits for it is freed."""
@@ -200,7 +204,7 @@ class WatchStream:
                 watcher.rest()
             if watcher.closed:
                 if self.bookmarks and watcher.complete > self.after:  # events may have come while others were sent
-                    await self._send(watcher.take() + self.renderer.bookmark(watcher.complete, False))
+                    await self._send(watcher.take() + self._bookmark(watcher.complete))
                 return
             now = clock.monotonic() + TIMER_SLACK
             if now >= self.end:
@@ -210,4 +214,4 @@ class WatchStream:
                 marked = now
                 at = self.cache.at(self.core.feed.revision)
                 if at >= self.after:
-                    await self._send(self.renderer.bookmark(at, False))
+                    await self._send(self._bookmark(at))

@@ -22,6 +22,7 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
+from compare.normal import VENDORS
 from compare.stories.stage import WATCHED, Stage
 from compare.stories.state import StoryNames
 from kinds.resources import find_kind
@@ -38,8 +39,8 @@ _DRAINED_SECONDS = 10
 #: ours, what the controller has made of it.
 _JOB_SECONDS = 2
 
-#: Upstream quotes objects as its internal types.
-_QUOTED = re.compile(r"(?<=Invalid value: )[{[].*?[]}](?=: [a-z])")
+#: Upstream quotes objects as its internal types, also in the lines that show a change.
+_QUOTED = re.compile(r"(?<=Invalid value: )[{[].*?[]}](?=: [a-z])|\n[-+@ ](?s:.*)")
 
 
 class Actor:
@@ -59,6 +60,8 @@ class Actor:
     async def begin(self) -> None:
         """Returns when the namespace has its account, and the nodes are ready."""
         await self._client.create("/api/v1/namespaces", {"metadata": {"name": self.place}})
+        vendors = {"metadata": {"name": VENDORS}}  # one build of upstream adds it by itself, and quotas count it
+        await self._try(self._client.create, f"/api/v1/namespaces/{self.place}/configmaps", vendors)
         for zone in ZONES:
             names = [f"{self.place}-{zone}-{number}" for number in range(IN_EACH)]
             await self._stage.add_nodes(names, ROOM, {_LABEL: self.place, "topology.kubernetes.io/zone": zone})

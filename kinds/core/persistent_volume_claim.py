@@ -9,7 +9,7 @@ from apimachinery.quantity import Quantity
 from kinds.core.persistent_volume import CLASS_ANNOTATION, OLD_CLASS, class_of, old_annotations, phase
 from kinds.parts.amounts import ZERO, is_native
 from kinds.parts.cells import AGE, NAME, Cells, access_modes
-from kinds.parts.fields import same
+from kinds.parts.fields import differences, same
 from kinds.parts.metadata import IMMUTABLE, immutable
 from kinds.podspec import advice
 from kinds.podspec.claims import PARTS
@@ -63,10 +63,8 @@ def validate_update(claim: Obj, old: Obj) -> Errors:
             amounts["storage"] = amounts_before.get("storage")
         spec["volumeAttributesClassName"] = before.get("volumeAttributesClassName")
     if not same(spec, before):
-        detail = (
-            "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims"
-        )
-        yield forbidden(SPEC, detail)
+        free = "resources.requests and volumeAttributesClassName for bound claims"
+        yield forbidden(SPEC, f"spec is immutable after creation except {free}\n{differences(before, spec)}")
     held = Quantity.parse(((old.get("status") or {}).get("capacity") or {}).get("storage") or "0")
     if new_size < old_size and new_size <= held:
         yield forbidden(SPEC.child("resources", "requests", "storage"), "field can not be less than status.capacity")

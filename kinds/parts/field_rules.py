@@ -59,6 +59,7 @@ from apimachinery.fields import (
     too_many,
 )
 from apimachinery.schema import ListNode, MapNode, ObjectNode, SchemaNode, definitions, facts, types
+from apimachinery.schema.nodes import AnyNode
 from kinds.parts.conditions import condition, is_set, reader
 from kinds.parts.fields import same
 from kinds.parts.formats import FORMATS, Rule
@@ -232,7 +233,7 @@ def _field(
     rules = [_rule(word, *said, f"{owner.name}.{name}") for word, said in words.items()]
     if not (missing or fixed or modifies or monotonic or most or below or rules):
         return None
-    pointer = fact is not None and fact.pointer
+    pointer = (fact is not None and fact.pointer) or isinstance(node, AnyNode)  # `{}` is a value, too
     skips = may_lack or pointer or isinstance(node, ListNode | MapNode)
     is_struct = isinstance(node, ObjectNode)
 

@@ -54,6 +54,7 @@ def webhook_service(service: Obj, path: Path) -> Errors:
     url, place = service.get("path") or "/", path.child("path")
     if not url.startswith("/"):
         yield invalid(place, url, "must start with a '/'")
-    for index, step in enumerate(url.removeprefix("/").removesuffix("/").split("/") if url != "/" else ()):
-        wrong = names.dns1123_subdomain(step) if step else ["may not be empty"]
-        yield from [invalid(place, url, f"segment[{index}]: {text}") for text in wrong]
+    steps = url.encode()[1:].decode(errors="replace").removesuffix("/")  # the first byte, even if it is no slash
+    for index, step in enumerate(steps.split("/") if url != "/" else ()):
+        wrong = [f": {text}" for text in names.dns1123_subdomain(step)] if step else [" may not be empty"]
+        yield from [invalid(place, url, f"segment[{index}]{text}") for text in wrong]

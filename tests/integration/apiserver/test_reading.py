@@ -160,6 +160,18 @@ def test_a_streamed_list_ends_in_its_bookmark(api: httpx.Client, namespace: str)
     assert refused.status_code == 422
 
 
+def test_a_bookmark_is_an_empty_object_of_its_kind_and_may_be_the_first_event(
+    api: httpx.Client, namespace: str
+) -> None:
+    path = f"/api/v1/namespaces/{namespace}/pods"
+    query = {"watch": "1", "allowWatchBookmarks": "true", "timeoutSeconds": "3"}
+    with api.stream("GET", path, params=query) as answer:
+        empty = orjson.loads(next(answer.iter_lines()))["object"]
+    assert (empty["spec"], empty["status"]) == ({"containers": None}, {})
+    tables = api.get(path, params=query, headers={"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"})
+    assert [bool(orjson.loads(line)["object"]["columnDefinitions"]) for line in tables.iter_lines()] == [True, False]
+
+
 def test_only_streamed_lists_are_compressed_and_can_be_read_while_they_grow(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 2)
     query = {"watch": "1", "resourceVersionMatch": "NotOlderThan", "timeoutSeconds": "2", "sendInitialEvents": "true"}

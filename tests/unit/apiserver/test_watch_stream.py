@@ -20,7 +20,7 @@ from tests.manual_clock import ManualClock
 class QuietWatcher:
     """A source without events, whose waits end `early` seconds too soon, as the loop's timers do."""
 
-    closed = False
+    closed = first = False
 
     def __init__(self, clock: ManualClock, early: float) -> None:
         self._clock = clock
@@ -49,7 +49,7 @@ async def test_a_quiet_watch_has_few_bookmarks_and_ends_in_time(early: float, ti
 
     core: Any = SimpleNamespace(clock=clock, feed=SimpleNamespace(revision=7))
     exchange: Any = SimpleNamespace(is_paused=False, push=push)
-    renderer: Any = SimpleNamespace(bookmark=lambda revision, initial: b"bookmark")
+    renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark")
     cache: Any = SimpleNamespace(at=lambda revision: revision)
     began = clock.monotonic()
     watcher: Any = QuietWatcher(clock, early)
@@ -86,7 +86,7 @@ async def test_a_read_that_has_given_up_leaves_nothing_behind(monkeypatch: pytes
 @pytest.mark.parametrize("info", [one for one in RESOURCES if one.is_stored], ids=lambda one: one.group_resource)
 def test_a_bookmark_is_a_row_in_tables_of_every_kind(info: ResourceInfo) -> None:
     renderer = Renderer(info, Representation(transform="Table"), "", ManualClock())
-    event = orjson.loads(renderer.bookmark(5, initial_end=True))
+    event = orjson.loads(renderer.bookmark(5, initial_end=True, first=False))
     (row,) = event["object"]["rows"]
     assert len(row["cells"]) >= len(table.columns(info))
     assert row["object"]["metadata"] == {"resourceVersion": "5", "annotations": {"k8s.io/initial-events-end": "true"}}

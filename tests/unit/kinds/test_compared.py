@@ -499,12 +499,12 @@ def test_a_selector_of_roles_that_selects_nothing_is_told_twice() -> None:
     ]
 
 
-@pytest.mark.parametrize(("path", "complaints"), [("/a", 0), ("é", 2), ("/", 0), ("//", 1)])
+@pytest.mark.parametrize(("path", "complaints"), [("/a", 0), ("é", 2), ("/", 0), ("//", 1), ("*", 2), ("Ab", 1)])
 def test_the_path_of_a_webhook(path: str, complaints: int) -> None:
     service = {"name": "a", "namespace": "b", "path": path, "port": 443}
     found = [*webhook_service(service, Path("service"))]
     assert len(found) == complaints
-    assert not (path == "é" and any("may not be empty" in str(one) for one in found))
+    assert any("segment[0] may not be empty" in str(one) for one in found) == (path in ("//", "*"))
 
 
 @pytest.mark.parametrize("schema", [{"type": "integer", "default": 1}, {"type": "integer"}])

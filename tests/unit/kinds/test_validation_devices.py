@@ -73,6 +73,7 @@ def offered(**fields: Any) -> Obj:
         ("resourceclaims", exactly(tolerations=[{"key": "a"}])),
         ("resourceclaimtemplates", {"spec": {"metadata": {"labels": {"a": "b"}}, "spec": SPEC}}),
         ("deviceclasses", {"spec": {"extendedResourceName": "example.com/gpu"}}),
+        ("deviceclasses", {"spec": {"config": [{"opaque": {"driver": "d.io", "parameters": {}}}]}}),
         ("resourceslices", offered(devices=[DEVICE])),
     ],
 )

@@ -139,14 +139,9 @@ def trust_data(values: Values) -> dict[str, str]:
         data["client-ca-file"] = Path(values["client-ca-file"]).read_text()
     if values["requestheader-client-ca-file"]:
         data["requestheader-client-ca-file"] = Path(values["requestheader-client-ca-file"]).read_text()
-        for key in (
-            "requestheader-username-headers",
-            "requestheader-uid-headers",
-            "requestheader-group-headers",
-            "requestheader-extra-headers-prefix",
-            "requestheader-allowed-names",
-        ):
-            data[key] = json.dumps(list(values[key]), separators=(",", ":"))
+        for name in ("username-headers", "uid-headers", "group-headers", "extra-headers-prefix", "allowed-names"):
+            if values[key := f"requestheader-{name}"] or name != "uid-headers":  # as upstream: that one only if set
+                data[key] = json.dumps(list(values[key]), separators=(",", ":"))
     return data
 
 

@@ -104,10 +104,11 @@ async def test_what_extension_servers_and_clients_rely_on_comes_back(tmp_path: P
     assert objects.get(info("namespaces"), "", "kube-node-lease") is not None
     authority.write_text("second\n")
     assert (await published())["client-ca-file"] == "first\nsecond\n"
-    other = {"requestheader-allowed-names": '["theirs"]', "requestheader-uid-headers": "nonsense"}
+    other = {"requestheader-allowed-names": '["theirs"]', "requestheader-group-headers": "nonsense"}
     await objects.update(info("configmaps"), *bootstrap.TRUST, lambda old: {**old, "data": {**old["data"], **other}})
     data = await published()
-    assert (data["requestheader-allowed-names"], data["requestheader-uid-headers"]) == ('["theirs","ours"]', "[]")
+    assert (data["requestheader-allowed-names"], data["requestheader-group-headers"]) == ('["theirs","ours"]', "[]")
+    assert "requestheader-uid-headers" not in data
     await objects.delete(info("configmaps"), *bootstrap.TRUST)
     assert (await published())["client-ca-file"] == "second\n"
     keeping.cancel()

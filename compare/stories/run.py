@@ -56,7 +56,8 @@ class Theatre:
                         return number, found
                 return len(story), {}
             finally:
-                await asyncio.gather(*(actor.end() for actor in actors))
+                if not ((task := asyncio.current_task()) and task.cancelling()):  # then the servers are ending
+                    await asyncio.gather(*(actor.end() for actor in actors))
 
     async def confirmed(self, story: Story, first: End) -> End:
         """What of `first` differs each time, whereby upstream always agrees with itself."""

@@ -31,6 +31,8 @@ NAMESPACES = "/api/v1/namespaces"
 #: Changes within this time share a transaction.
 PAUSE_SECONDS = 0.02
 RETRY_SECONDS = 5.0
+#: A new cluster writes this node's rights while the proxy starts. Pods wait meanwhile, or they would start unprotected.
+EARLY_REFUSALS, EARLY_RETRY_SECONDS = 40, 0.25
 LOOK_SECONDS = 30.0
 #: The kubelet sets it to 1. Otherwise packets between two pods of a node pass no rules.
 BRIDGE_SWITCH = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
@@ -94,12 +96,19 @@ class PolicyService:
 
     async def _permitted(self) -> None:
         """Returns when this node may read policies and pods' addresses; older apiservers and upstream's lack these."""
+        refusals = 0
         while True:
             try:
                 for path in (POLICIES, PODS):
                     await self._client.get_bytes(path, {"limit": "1"}, "application/json")
+                if self._started.is_set():
+                    log.warning("NetworkPolicies are enforced from now on")
+                    self._started.clear()
                 return
             except StatusError as error:
+                if error.code == 403 and (refusals := refusals + 1) <= EARLY_REFUSALS:
+                    await self._clock.sleep(EARLY_RETRY_SECONDS)
+                    continue
                 if error.code in (403, 404) and not self._started.is_set():
                     log.error("NetworkPolicies are not enforced, since the apiserver does not tell them: %s", error)
                     self._started.set()  # pods start as in a cluster without policies

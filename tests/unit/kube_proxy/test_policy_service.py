@@ -15,7 +15,15 @@ from apimachinery import errors
 from component_base.tasks import spawn
 from kube_proxy.nft import Nft, NftError
 from kube_proxy.policies import announcements
-from kube_proxy.policies.service import LOOK_SECONDS, NAMESPACES, PODS, POLICIES, RETRY_SECONDS, PolicyService
+from kube_proxy.policies.service import (
+    EARLY_REFUSALS,
+    LOOK_SECONDS,
+    NAMESPACES,
+    PODS,
+    POLICIES,
+    RETRY_SECONDS,
+    PolicyService,
+)
 from kube_proxy.policies.views import PodAddress
 from kube_proxy.rules.base import Network
 from kubelet.pod import Pod
@@ -215,9 +223,10 @@ async def test_an_apiserver_that_tells_nothing_does_not_keep_pods_from_starting(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     world = World()
-    world.api.refuse = [errors.StatusError(403, "Forbidden", "not for you")] * 3
+    world.api.refuse = [errors.StatusError(403, "Forbidden", "not for you")] * (EARLY_REFUSALS + 3)
     task = spawn(world.service.run(), "policies")
-    await settled()
+    for _ in range(EARLY_REFUSALS):
+        await world.after()
     assert not await world.announce("a", "10.244.0.2")
     for _ in range(2):
         await world.after(RETRY_SECONDS)
@@ -225,6 +234,23 @@ async def test_an_apiserver_that_tells_nothing_does_not_keep_pods_from_starting(
     world.deny()
     await world.after(RETRY_SECONDS)
     assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[0]
+    assert "enforced from now on" in caplog.text
+    task.cancel()
+
+
+async def test_the_first_pod_of_a_new_cluster_waits_until_the_node_has_its_rights(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    world = World()
+    world.api.refuse = [errors.StatusError(403, "Forbidden", "not yet")] * 2
+    world.deny()
+    task = spawn(world.service.run(), "policies")
+    announced = world.announce("a", "10.244.0.2")
+    for _ in range(3):
+        await world.after()
+    assert await announced
+    assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[0]
+    assert caplog.records == []
     task.cancel()
 
 

@@ -4,7 +4,6 @@ asks for an upgrade. The client's credentials stay here.
 
 from __future__ import annotations  # or they would load httpx
 
-import asyncio
 import zlib
 from collections.abc import AsyncIterator, Coroutine, Iterable
 from contextlib import suppress
@@ -16,6 +15,7 @@ from apiserver.proxy.rewriting import Links, Page, Unpacked
 from apiserver.proxy.target import ProxyTarget, Transport
 from apiserver.request.head import TOKEN_PROTOCOL, without
 from component_base.late_httpx import httpx
+from component_base.tasks import first_of
 from serving.splice import Connection, request_head, splice
 
 
@@ -111,21 +111,12 @@ def forwarded(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
 
 async def while_present(receive: Receive, work: Coroutine[Any, Any, None]) -> None:
     """Runs `work` and cancels it when the client disconnects. Read the request's body first."""
-    working = asyncio.ensure_future(work)
-    leaving = asyncio.ensure_future(_gone(receive))
-    try:
-        await asyncio.wait((working, leaving), return_when=asyncio.FIRST_COMPLETED)
-        if working.done():
-            working.result()
-    finally:
-        for task in (working, leaving):
-            task.cancel()
-        await asyncio.gather(working, leaving, return_exceptions=True)
 
+    async def gone() -> None:
+        while (await receive())["type"] != "http.disconnect":
+            pass
 
-async def _gone(receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass
+    await first_of(work, gone())
 
 
 async def upgrade(transport: Transport, target: ProxyTarget, scope: Scope) -> None:

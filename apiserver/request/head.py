@@ -216,6 +216,8 @@ class Representation:
     transform: str = ""
     version: str = "v1"
     pretty: bool = False
+    #: The client would rather have had its transformation as protobuf, where the items of a list name no kind.
+    is_second_choice: bool = False
 
     @property
     def plain(self) -> bool:
@@ -244,7 +246,8 @@ def negotiate(
             continue
         transform = parameters.get("as", "")
         if _known(transform, parameters) and (transform != "Table" or tables):
-            return Representation(media, transform, parameters["v"] if transform else "v1", pretty)
+            is_second = bool(transform) and wanted[0][0] == PROTOBUF
+            return Representation(media, transform, parameters["v"] if transform else "v1", pretty, is_second)
     for media, _, parameters in wanted:  # objects are kept as JSON: prefer it if the client accepts it, too
         transform = parameters.get("as", "")
         if media != PROTOBUF or transform == "Table" or not _known(transform, parameters):

@@ -105,7 +105,8 @@ class Renderer:
                 )
             case "PartialObjectMetadata" | "PartialObjectMetadataList":
                 head = {"kind": "PartialObjectMetadataList", "apiVersion": _META[version], "metadata": metadata}
-                return head, b"items", lambda entries: b",".join([self._partial_json(e) for e in entries])
+                item = encoding.untyped if self._shape.is_second_choice else bytes
+                return head, b"items", lambda entries: b",".join([item(self._partial_json(e)) for e in entries])
         if self._info.custom is not None:  # upstream has no Go type for these lists that would omit an empty field
             metadata.setdefault("continue", "")
         head = {"kind": self._info.list_kind, "apiVersion": self._info.api_version, "metadata": metadata}

@@ -49,6 +49,14 @@ def test_objects_and_lists(api: httpx.Client, namespace: str) -> None:
     assert api.get(path, headers={"accept": f"{MEDIA_TYPE};as=Table;g=meta.k8s.io;v=v1"}).status_code == 406
 
 
+def test_items_name_no_kind_for_a_client_that_would_rather_have_protobuf(api: httpx.Client) -> None:
+    """Go's client compares them with what it has got one by one or from a watch, where its decoder drops the kind."""
+    protobuf = accept("PartialObjectMetadataList")["accept"]
+    json = protobuf.replace(MEDIA_TYPE, "application/json")
+    for accepted, fields in ((f"{protobuf},{json}", {"metadata"}), (json, {"kind", "apiVersion", "metadata"})):
+        assert api.get("/api/v1/namespaces", headers={"accept": accepted}).json()["items"][0].keys() == fields
+
+
 def test_watches(api: httpx.Client, namespace: str) -> None:
     path = f"/api/v1/namespaces/{namespace}/configmaps"
     assert api.post(path, json={"metadata": {"name": "a"}, "data": {"k": "v"}}).is_success

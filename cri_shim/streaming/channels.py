@@ -16,7 +16,7 @@ from typing import Any
 
 from component_base.rpc import RpcError
 from cri_shim.streaming.pipes import WebSocketPipe
-from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
+from cri_shim.streaming.spdy_session import SpdySession, SpdyStream, put_newest
 from skiff_pb.cri import runtime_pb2 as cri
 
 SPDY_VERSIONS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
@@ -116,9 +116,7 @@ def put_resize(queue: asyncio.Queue[tuple[int, int]], message: Any) -> None:
     """Ignores what is no size. A full queue loses its oldest one."""
     width, height = (message.get(name) if isinstance(message, dict) else None for name in ("Width", "Height"))
     if isinstance(width, int) and isinstance(height, int) and 0 < width < 65536 and 0 < height < 65536:
-        if queue.full():
-            queue.get_nowait()
-        queue.put_nowait((width, height))
+        put_newest(queue, (width, height))
 
 
 async def spdy_channels(session: SpdySession, wanted: WantedChannels, version: str) -> CommandChannels:
@@ -231,6 +229,4 @@ class WebSocketChannels:
             elif channel == CLOSE and self.version == "v5.channel.k8s.io" and data[:1] == bytes([STDIN]):
                 await self._stdin.put(b"")
         self._disconnected.set()
-        if self._stdin.full():
-            self._stdin.get_nowait()
-        self._stdin.put_nowait(b"")
+        put_newest(self._stdin, b"")

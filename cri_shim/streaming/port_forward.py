@@ -8,6 +8,7 @@ import asyncio
 import contextlib
 import logging
 import struct
+from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Sequence
 
 from cri_shim.groups import task_group
@@ -16,7 +17,7 @@ from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
 
 logger = logging.getLogger(__name__)
 
-Connect = Callable[[int], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
+Connect = Callable[[int], Awaitable[tuple[StreamReader, StreamWriter]]]
 TUNNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io"
 WEBSOCKET_VERSIONS = (TUNNEL_PROTOCOL, "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
 
@@ -50,13 +51,19 @@ async def serve_spdy(session: SpdySession, connect: Connect) -> None:
 
 async def _forward_pair(data: SpdyStream, error: SpdyStream, connect: Connect) -> None:
     try:
-        port = int(data.headers.get("port", ""))
-        reader, writer = await connect(port)
+        reader, writer = await connect(int(data.headers.get("port", "")))
     except (OSError, ValueError) as failure:
         await error.write(f"error forwarding port {data.headers.get('port', '')}: {failure}".encode())
         await error.finish()
         await data.finish()
-        return
+    else:
+        await _copy(data, error, reader, writer)
+    while await data.read():  # input that nobody takes would stop the session, and so the client's other connections
+        pass
+
+
+async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, writer: StreamWriter) -> None:
+    """Returns when the pod has closed the connection."""
 
     async def upstream() -> None:
         try:
@@ -68,19 +75,15 @@ async def _forward_pair(data: SpdyStream, error: SpdyStream, connect: Connect) -
         except (ConnectionError, RuntimeError):
             return
 
-    async def downstream() -> None:
-        try:
-            while chunk := await reader.read(READ_SIZE):
-                await data.write(chunk)
-        except ConnectionError as failure:
-            await error.write(str(failure).encode())
-        await data.finish()
-
     try:
         async with task_group() as group:
             sending = group.create_task(upstream())
-            await group.create_task(downstream())
-            # The pod has closed the connection, so further data of the client are dropped.
+            try:
+                while chunk := await reader.read(READ_SIZE):
+                    await data.write(chunk)
+            except ConnectionError as failure:
+                await error.write(str(failure).encode())
+            await data.finish()
             sending.cancel()
     finally:
         writer.close()
@@ -93,9 +96,9 @@ async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], co
     Returns when the client leaves, or when the pod has closed all connections: channels cannot end one by one.
     """
 
-    writers: dict[int, asyncio.StreamWriter] = {}
+    writers: dict[int, StreamWriter] = {}
 
-    async def downstream(channel: int, reader: asyncio.StreamReader) -> None:
+    async def downstream(channel: int, reader: StreamReader) -> None:
         try:
             while chunk := await reader.read(READ_SIZE):
                 await pipe.send_on(channel, chunk)

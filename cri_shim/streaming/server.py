@@ -77,7 +77,7 @@ class StreamingServer:
         self._base = ""
 
     async def start(self, host: str, port: int) -> str:
-        self._server = await asyncio.start_server(self._serve, host, port)
+        self._server = await asyncio.start_server(self._serve, host, port, limit=MAX_HEAD)
         bound = self._server.sockets[0].getsockname()[1]
         self._base = f"http://{authority(host, bound)}"
         return self._base
@@ -202,8 +202,6 @@ async def _read_head(reader: asyncio.StreamReader) -> Head | None:
     try:
         raw = await reader.readuntil(b"\r\n\r\n")
     except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-        return None
-    if len(raw) > MAX_HEAD:
         return None
     lines = raw.decode("latin-1").split("\r\n")
     target = lines[0].partition(" ")[2]

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Mapping
+from typing import Any
 
 from cri_shim.streaming.pipes import BytePipe
 from cri_shim.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, StreamData, StreamOpened, StreamReset
@@ -76,9 +77,8 @@ class SpdySession:
             await self.flush()
         finally:
             for stream in list(self._streams.values()):
-                _push_end(stream)
-            if not self._accepted.full():
-                self._accepted.put_nowait(None)
+                put_newest(stream.incoming, b"")
+            put_newest(self._accepted, None)
 
     async def accept(self) -> SpdyStream | None:
         return await self._accepted.get()
@@ -108,7 +108,7 @@ class SpdySession:
                 stream = SpdyStream(self, stream_id, headers)
                 self._streams[stream_id] = stream
                 if finished:
-                    _push_end(stream)
+                    put_newest(stream.incoming, b"")
                 self.connection.reply(stream_id)
                 await self._accepted.put(stream)
             case StreamData(stream_id, data, finished):
@@ -119,11 +119,11 @@ class SpdySession:
                         await found.incoming.put(b"")
             case StreamReset(stream_id, _):
                 if found := self._streams.get(stream_id):
-                    _push_end(found)
+                    put_newest(found.incoming, b"")
 
 
-def _push_end(stream: SpdyStream) -> None:
-    if stream.incoming.full():
-        # The queue is full and the peer has gone: drops the oldest unread data to make room for the end mark.
-        stream.incoming.get_nowait()
-    stream.incoming.put_nowait(b"")
+def put_newest(queue: asyncio.Queue[Any], item: Any) -> None:
+    """Never waits: a full queue loses its oldest item. For sizes, and for the end mark when the peer has gone."""
+    if queue.full():
+        queue.get_nowait()
+    queue.put_nowait(item)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import struct
 import zlib
 from functools import partial
@@ -191,6 +192,33 @@ async def test_a_forwarded_connection_ends_with_its_client_even_if_the_pod_keeps
     await asyncio.wait_for(serving, 30)
     writer.close()
     pod.close()
+
+
+@pytest.mark.parametrize("is_listening", [True, False])
+async def test_an_upload_that_the_pod_does_not_take_leaves_the_other_connections(is_listening: bool) -> None:
+    async def connect(number: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        if not is_listening and number == 1:
+            raise ConnectionRefusedError("nobody there")
+        ours, pods = socket.socketpair()
+        with pods:
+            pods.send(b"port %d" % number)
+        return await asyncio.open_connection(sock=ours)
+
+    client, server = sessions()
+    serving, reading = asyncio.create_task(serve_spdy(server, connect)), asyncio.create_task(client.run())
+    async with asyncio.timeout(10):
+        for number in "12":
+            await client.open({"streamtype": "error", "port": number, "requestid": number})
+            data = await client.open({"streamtype": "data", "port": number, "requestid": number})
+            said = b""
+            while piece := await data.read():
+                said += piece
+            for _ in range(200):
+                await data.write(b"more")
+        assert said == b"port 2"
+        await client.close()
+        await serving
+    reading.cancel()
 
 
 def test_how_a_command_ended_for_each_version() -> None:

@@ -122,7 +122,7 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
                 report.add(line["name"], one["about"], "", Difference(one["field"], one["ours"], one["upstream"]))
 
         asyncio.run(run.told(folder, arguments.upstream, chosen, note))
-    journal.unlink()
+    journal.unlink(missing_ok=True)  # runs of single stories share it
     return f"{total} stories"
 
 

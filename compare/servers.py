@@ -31,7 +31,7 @@ def pair(folder: Path, upstream: Path | None) -> Iterator[tuple[Peer, Peer]]:
 
 
 def stop_all() -> None:
-    """Asks every program that this process has started to end, so that no thread waits for its answers any longer."""
+    """Ends every program that this process has started, so that no thread waits for its answers any longer."""
     for child in children(os.getpid()):
         with suppress(ProcessLookupError):
-            os.kill(child, signal.SIGTERM)
+            os.kill(child, signal.SIGKILL)  # upstream's apiserver ends slowly if its store has gone

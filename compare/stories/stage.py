@@ -161,9 +161,7 @@ async def opened(folder: Path, upstream: Path | None) -> AsyncIterator[Stage]:
         plane.start_controllers(*CONTROLLER_FLAGS, *(() if upstream else OWN_FLAGS))
         plane.start_scheduler(scheduler.__file__)
         stage = Played(PatientClient(plane.config))
-        try:
-            await stage.players.start()
-            await stage.watch()
-            yield stage
-        finally:  # upstream's apiserver would wait for the watches
-            await stage.client.close()
+        await stage.players.start()
+        await stage.watch()
+        yield stage
+        await stage.client.close()

@@ -77,7 +77,7 @@ class StreamingServer:
         self._base = ""
 
     async def start(self, host: str, port: int) -> str:
-        self._server = await asyncio.start_server(self._serve, host, port, limit=MAX_HEAD)
+        self._server = await asyncio.start_server(self._serve, host, port, limit=MAX_HEAD - len(b"\r\n\r\n"))
         bound = self._server.sockets[0].getsockname()[1]
         self._base = f"http://{authority(host, bound)}"
         return self._base

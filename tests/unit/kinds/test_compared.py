@@ -573,3 +573,10 @@ def test_templates_of_claims_are_only_judged_when_they_are_new() -> None:
     )
     (forbidden,) = written.updated(info, {"spec": spec}, {"spec": {"volumeClaimTemplates": claims}})
     assert forbidden.startswith("spec: Forbidden: updates to statefulset spec")
+
+
+def test_a_refused_claim_tells_what_has_changed() -> None:
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    larger = {"spec": {"resources": {"requests": {"storage": "3Gi"}}}}
+    (said,) = written.updated(require("v1", "persistentvolumeclaims"), {"spec": spec}, larger)
+    assert [line[0] + line.rpartition(" ")[2] for line in said.splitlines()[1:]] == ['-"1Gi"', '+"3Gi"']

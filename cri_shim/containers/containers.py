@@ -5,6 +5,7 @@ import logging
 import os
 
 from component_base.rpc import Code, RpcError
+from component_base.tasks import to_the_end
 from cri_shim.backend import ContainerBackend, ImageBackend, NewContainer
 from cri_shim.core import Core
 from cri_shim.oci.oci_resources import linux_resources
@@ -71,7 +72,7 @@ class Containers:
 
     async def start(self, container_id: str) -> None:
         """Continues after a cancellation, so that the record always tells whether there is a process to stop."""
-        await asyncio.shield(self._start_locked(self._core.store.container(container_id)))
+        await to_the_end(self._start_locked(self._core.store.container(container_id)))
 
     async def _start_locked(self, record: ContainerRecord) -> None:
         core = self._core
@@ -108,27 +109,25 @@ class Containers:
     async def stop(self, container_id: str, timeout: float) -> None:
         """Sends the stop signal, waits `timeout` seconds, then sends SIGKILL. Returns when the container has ended."""
         record = self._core.store.container(container_id)
+        if timeout > 0 and await self._ends_of(record, signal_number(record.stop_signal or "SIGTERM"), timeout):
+            return
+        if not await self._ends_of(record, SIGKILL, KILL_WAIT):
+            raise RpcError(Code.DEADLINE_EXCEEDED, f"container {record.id} does not end after SIGKILL")
+
+    async def _ends_of(self, record: ContainerRecord, number: int, seconds: float) -> bool:
         running = self._core.store.running(record.id)
-        async with running.lock:  # it may still be starting
+        # It may still be starting, or its task is just being deleted: containerd fails a signal that meets this.
+        async with running.lock:
             if record.state != cri.CONTAINER_RUNNING:
-                return
-        exited = running.exited
-        if timeout > 0:
-            if not running.is_told:
-                await self._backend.signal(record.id, signal_number(record.stop_signal or "SIGTERM"))
+                return True
+            if number == SIGKILL or not running.is_told:
+                await self._backend.signal(record.id, number)
             running.is_told = True
-            try:
-                async with asyncio.timeout(timeout):
-                    await exited.wait()
-                return
-            except TimeoutError:
-                logger.info("container %s did not end within %g s of its stop signal", record.id, timeout)
-        await self._backend.signal(record.id, SIGKILL)
         try:
-            async with asyncio.timeout(KILL_WAIT):
-                await exited.wait()
+            await asyncio.wait_for(running.exited.wait(), seconds)
         except TimeoutError:
-            raise RpcError(Code.DEADLINE_EXCEEDED, f"container {record.id} does not end after SIGKILL") from None
+            logger.info("container %s did not end within %g s of signal %d", record.id, seconds, number)
+        return running.exited.is_set()
 
     async def remove(self, container_id: str) -> ContainerRecord:
         core = self._core

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 import os
+import signal
 from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import AsyncMock
 
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
@@ -17,6 +20,7 @@ from cri_shim.cgroups import CgroupReader, CgroupUsage
 from cri_shim.containerd import assembly
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd.events import LATE_EVENT_SECONDS, ContainerdEvents
+from cri_shim.containers.containers import Containers
 from cri_shim.containers.lifecycle import UNKNOWN_EXIT
 from cri_shim.core import Core, EventFeed, Store
 from cri_shim.docker.containers import DockerContainers
@@ -218,3 +222,43 @@ async def test_the_shim_ends_when_it_can_follow_its_containers_no_more(
     async with asyncio.timeout(10):
         with pytest.raises(RuntimeError, match="a mistake"):
             await __main__.serve(values, asyncio.Event())
+
+
+async def test_no_signal_meets_a_task_that_is_being_deleted() -> None:
+    """containerd would answer it with "ttrpc: closed", and the stop of a container that has ended would fail."""
+    record = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
+    events, deleted = events_of(record, ManualClock()), asyncio.Event()
+    cast(Any, events)._containerd.delete_task = lambda _: deleted.wait()
+    backend = AsyncMock()
+    # The signal is sent, but the container does not end of it; then it ends by itself, as the time is over.
+    stop = asyncio.create_task(Containers(events._core, backend, backend).stop("c", 0.001))
+    await asyncio.sleep(0)
+    exited = asyncio.create_task(events.container_exited("c", 0, Timestamp(seconds=7)))
+    await asyncio.sleep(0.05)
+    deleted.set()
+    await asyncio.gather(stop, exited)
+    assert [call.args for call in backend.signal.call_args_list] == [("c", signal.SIGTERM)]
+
+
+async def test_a_start_that_fails_after_its_caller_has_left_is_recorded_and_not_logged(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    record = ContainerRecord(id="c", sandbox_id="s", config=b"")
+    core, backend, failed = events_of(record, ManualClock())._core, AsyncMock(), asyncio.Event()
+    core.store.live_sandboxes.add("s")
+
+    async def fail(_: ContainerRecord) -> None:
+        await failed.wait()
+        raise OSError("no such program")
+
+    backend.start = fail
+    start = asyncio.create_task(Containers(core, backend, backend).start("c"))
+    await asyncio.sleep(0)
+    start.cancel()
+    await asyncio.sleep(0)
+    failed.set()
+    await asyncio.wait([start])
+    assert (start.cancelled(), record.reason) == (True, "StartError")
+    del start
+    gc.collect()
+    assert not caplog.records

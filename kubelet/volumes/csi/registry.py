@@ -6,8 +6,10 @@
 import asyncio
 import json
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
+from stat import S_ISSOCK
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
@@ -116,9 +118,10 @@ def _without_nulls(entry: Obj) -> Obj:
 
 log = logging.getLogger(__name__)
 _REGISTRATION = registration.DESCRIPTOR.services_by_name["Registration"]
-#: Its path, and its inode: a plugin that is started again makes a new one in the same place.
-Socket = tuple[str, int]
-RETRY = 1.0
+#: Path, inode and time. A plugin that starts again makes a new one in the same place, and ext4 reuses the inode.
+Socket = tuple[str, int, int]
+#: The pause after a failure doubles: a plugin that was killed leaves its socket for good.
+RETRY, MAX_RETRY = 1.0, 30.0
 TIMEOUT = 10.0
 
 
@@ -136,19 +139,22 @@ class Drivers:
         self._devices, self._plugins = devices, plugins
         self.folder = root / "plugins_registry"
         self._info, self._clock, self._notify = info, clock, notify
-        #: None for plugins that are none of ours.
-        self._by_socket: dict[Socket, Driver | None] = {}
+        #: Each socket has its own task, so that a plugin that does not answer holds up no other.
+        self._meetings: dict[Socket, asyncio.Task[None]] = {}
+        #: CSI drivers that may be in the CSINode, and those that are registered.
+        self._published: dict[Socket, str] = {}
+        self._by_socket: dict[Socket, Driver] = {}
         self._wake = asyncio.Event()
 
     def find(self, name: str) -> Driver:
         """Raises VolumeError."""
         for driver in self._by_socket.values():
-            if driver is not None and driver.name == name:
+            if driver.name == name:
                 return driver
         raise VolumeError(f"driver name {name} not found in the list of registered CSI drivers")
 
     def names(self) -> set[str]:
-        return {driver.name for driver in self._by_socket.values() if driver is not None}
+        return {driver.name for driver in self._by_socket.values()}
 
     async def ask_again(self, name: str) -> None:
         """Publishes what the driver now says about this node. Only logs why that is not possible."""
@@ -162,34 +168,46 @@ class Drivers:
         await asyncio.to_thread(self.folder.mkdir, mode=0o750, parents=True, exist_ok=True)
         with watched(self.folder, self._wake.set):
             prepared = False
-            while True:
-                self._wake.clear()
-                try:
-                    if not prepared:
-                        await self._info.prepare()
-                    prepared = True
-                except failures() as error:
-                    log.warning("cannot make this node's CSINode: %s", error)
-                if await self._look() and prepared:
-                    await self._wake.wait()
-                else:
-                    await wait_at_most(RETRY, self._wake, self._clock)
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    self._wake.clear()
+                    try:
+                        if not prepared:
+                            await self._info.prepare()
+                        prepared = True
+                    except failures() as error:
+                        log.warning("cannot make this node's CSINode: %s", error)
+                    if await self._look(group) and prepared:
+                        await self._wake.wait()
+                    else:
+                        await wait_at_most(RETRY, self._wake, self._clock)
 
-    async def _look(self) -> bool:
-        """Compares the present sockets with the known drivers. Returns False if it must try again."""
-        present = await asyncio.to_thread(self._sockets)
-        settled = True
-        for socket in sorted(present - self._by_socket.keys()):
-            settled &= await self._meet(socket)
-        for socket in self._by_socket.keys() - present:  # last: if only the sidecar restarted, the driver stays
-            settled &= await self._forget(socket)
-        return settled
+    async def _look(self, group: asyncio.TaskGroup) -> bool:
+        """Compares the present sockets with the known ones. Returns False if it must try again."""
+        present = set(await asyncio.to_thread(list, self._sockets()))
+        met = {socket for socket, task in self._meetings.items() if not task.cancelled()}  # `run` may have failed
+        new = {socket: group.create_task(self._meet(socket)) for socket in sorted(present - met)}
+        self._meetings |= new
+        if (gone := self._meetings.keys() - present) and new:  # if only the sidecar restarted, the driver stays
+            await asyncio.wait(new.values(), timeout=RETRY)
+        return all([await self._forget(socket) for socket in gone])
 
-    def _sockets(self) -> set[Socket]:
-        names = [entry for entry in self.folder.iterdir() if entry.is_socket() and not entry.name.startswith(".")]
-        return {(str(entry), entry.stat().st_ino) for entry in names}
+    def _sockets(self) -> Iterator[Socket]:
+        for entry in self.folder.glob("[!.]*"):
+            with suppress(OSError):  # it has just been removed
+                if S_ISSOCK((found := entry.stat()).st_mode):
+                    yield str(entry), found.st_ino, found.st_mtime_ns
 
-    async def _meet(self, socket: Socket) -> bool:
+    async def _meet(self, socket: Socket) -> None:
+        delay, told = RETRY, ""
+        while failure := await self._register(socket):
+            if failure != told:
+                log.warning("cannot register the plugin at %s, trying again: %s", socket[0], told := failure)
+            await self._clock.sleep(delay)
+            delay = min(delay * 2, MAX_RETRY)
+
+    async def _register(self, socket: Socket) -> str:
+        """Why it must be tried again, or ""."""
         path, driver = socket[0], None
         channel = Http2Channel(f"unix://{path}")
         try:
@@ -202,41 +220,40 @@ class Drivers:
                     told = self.folder / told.name
                 complaint = await self._plugins.arrived(info.name, info.supported_versions, str(told))
             elif not (complaint := _complaint(info)):
-                driver = Driver(info.name, info.endpoint or path)
+                driver, self._published[socket] = Driver(info.name, info.endpoint or path), info.name
                 await self._info.install(driver.name, await driver.node())
             answer = registration.RegistrationStatus(plugin_registered=not complaint, error=complaint)
             await channel.unary(_REGISTRATION, "NotifyRegistrationStatus", answer, timeout=TIMEOUT)
-        except failures(RpcError, VolumeError, ValueError) as error:
-            log.warning("cannot register the plugin at %s, trying again: %s", path, error)
             if driver is not None:
-                await driver.close()
-            return False
+                log.info("CSI driver %s is registered", driver.name)
+                self._by_socket[socket], driver = driver, None
+        except failures(RpcError, VolumeError, ValueError) as error:
+            return str(error) or type(error).__name__
         finally:
             await channel.close()
-        self._by_socket[socket] = driver
+            if driver is not None:
+                await driver.close()
         if complaint:
             log.warning("the plugin at %s is not used: %s", path, complaint)
-            return True
         self._notify()
-        if driver is not None:
-            log.info("CSI driver %s is registered", driver.name)
-        return True
+        return ""
 
     async def _forget(self, socket: Socket) -> bool:
-        driver = self._by_socket[socket]
-        if driver is None and self._devices is not None:
-            self._devices.left(socket[0])
-        others = {one.name for at, one in self._by_socket.items() if one is not None and at != socket}
-        if driver is not None and driver.name not in others:
+        self._meetings[socket].cancel()
+        if (name := self._published.get(socket)) and [*self._published.values()].count(name) == 1:
             try:
-                await self._info.remove(driver.name)
+                await self._info.remove(name)
             except failures() as error:
-                log.warning("cannot take CSI driver %s off this node, trying again: %s", driver.name, error)
+                log.warning("cannot take CSI driver %s off this node, trying again: %s", name, error)
                 return False
-            log.info("CSI driver %s is gone", driver.name)
-        if driver is not None:
-            await driver.close()
-        del self._by_socket[socket]
+            log.info("CSI driver %s is gone", name)
+        del self._meetings[socket]
+        self._published.pop(socket, None)
+        # Drivers of devices are known by the path, which the successor may have by now.
+        if self._devices is not None and all(other[0] != socket[0] for other in self._meetings):
+            self._devices.left(socket[0])
+        if socket in self._by_socket:
+            await self._by_socket.pop(socket).close()
         return True
 
 

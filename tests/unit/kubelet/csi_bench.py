@@ -78,8 +78,9 @@ class Bench:
 
     async def register(self) -> None:
         self.drivers.folder.mkdir(parents=True, exist_ok=True)
+        before = self.woken
         self.hosts += await serve(self.driver, self.drivers.folder / "reg.sock")
-        await until(lambda: self.drivers._by_socket)
+        await until(lambda: self.woken > before)
 
     @property
     def listed(self) -> list[dict[str, Any]]:

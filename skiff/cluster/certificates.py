@@ -24,6 +24,7 @@ from component_base.pki import (
     days_left,
     organizations,
     signing_key_pair,
+    write_file,
     write_private,
 )
 from kubeclient.kubeconfig import document
@@ -118,12 +119,11 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
         today = timestamps.format(clock.now())[:10]
         raise SettingsError(f"the clock says {today}: set it first, for example with `timedatectl set-ntp true`")
     written: list[str] = []
-    authorities = {name: _authority(layout, name, title, clock, written) for name, title in AUTHORITIES.items()}
-    private, public = layout.pki / "sa.key", layout.pki / "sa.pub"
-    if not (private.exists() and public.exists()):
-        private_pem, public_pem = signing_key_pair()
-        write_private(private, private_pem)
-        public.write_bytes(public_pem)
+    authorities = {name: ensure_authority(layout.pki, name, AUTHORITIES[name], clock, written) for name in AUTHORITIES}
+    if not (layout.pki / "sa.key").exists():  # a new one would end all tokens
+        private, public = signing_key_pair()
+        write_file(layout.pki / "sa.pub", public, 0o644)
+        write_private(layout.pki / "sa.key", private)
         written.append("sa")
     if encryption.ensure(layout.pki):
         written.append(encryption.FILE)
@@ -139,21 +139,15 @@ def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool 
     return written
 
 
-def _authority(layout: Layout, name: str, title: str, clock: Clock, written: list[str]) -> CertificateAuthority:
-    certificate, key = layout.pki / f"{name}.crt", layout.pki / f"{name}.key"
-    if certificate.exists() and key.exists():
-        return load_authority(certificate, key, clock)
-    authority = CertificateAuthority.create(title, clock=clock)
-    authority.pair().write(certificate, key)
-    written.append(name)
-    return authority
-
-
-def load_authority(certificate: Path, key: Path, clock: Clock) -> CertificateAuthority:
-    """Raises SettingsError that names the file that is damaged."""
+def ensure_authority(folder: Path, name: str, title: str, clock: Clock, written: list[str]) -> CertificateAuthority:
+    """Adds `name` to `written` if the authority is new. Raises SettingsError that names a damaged or missing file."""
+    certificate, key = folder / f"{name}.crt", folder / f"{name}.key"
+    if not certificate.exists():  # never for a missing key: nobody would trust what a new authority signs
+        CertificateAuthority.create(title, clock=clock).pair().write(certificate, key)
+        written.append(name)
     try:
         return CertificateAuthority.load(certificate, key, clock)
-    except ValueError as error:
+    except (ValueError, FileNotFoundError) as error:
         raise SettingsError(f"{error}; put back a copy, for example from a backup") from error
 
 

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base.clock import Clock
-from component_base.pki import CA_DAYS, CertificateAuthority, Usage, days_left, write_file
-from skiff.cluster.certificates import PlannedCertificate, ensure_pair, is_issued_by, load_authority
+from component_base.pki import CA_DAYS, Usage, days_left, write_file
+from skiff.cluster.certificates import PlannedCertificate, ensure_authority, ensure_pair, is_issued_by
 from skiff.cluster.settings import OUTSIDE_STORE, Layout, SettingsError
 
 
@@ -23,24 +23,18 @@ def make(folder: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
     Those that are there and do not end soon are kept, and so is the authority. Raises SettingsError if it has ended or
     is damaged.
     """
-    authority_files = folder / "ca.crt", folder / "ca.key"
-    if all(file.exists() for file in authority_files):
-        authority = load_authority(*authority_files, clock)
-        if days_left(authority.certificate_pem, clock.now()) <= 0:
-            raise SettingsError(f"FOLDER: the authority {authority_files[0]} has ended; name a new folder")
-        written = []
-    else:
-        authority = CertificateAuthority.create("etcd-ca", clock=clock)
-        authority.pair().write(*authority_files)
-        written = [folder / "ca.crt"]
+    written: list[str] = []
+    authority = ensure_authority(folder, "ca", "etcd-ca", clock, written)
+    if days_left(authority.certificate_pem, clock.now()) <= 0:
+        raise SettingsError(f"FOLDER: the authority {folder / 'ca.crt'} has ended; name a new folder")
     both = Usage.SERVER | Usage.CLIENT
     wanted = [PlannedCertificate("client", "ca", "kube-apiserver-etcd-client")]
     for address in addresses:
         wanted.append(
             PlannedCertificate(f"{address}/server", "ca", address, (), ("localhost",), ("127.0.0.1", address), both)
         )
-    made = [item for item in wanted if ensure_pair(folder, item, authority, clock, CA_DAYS)]
-    return written + [folder / f"{item.path}.crt" for item in made]
+    written += [item.path for item in wanted if ensure_pair(folder, item, authority, clock, CA_DAYS)]
+    return [folder / f"{name}.crt" for name in written]
 
 
 def keep(layout: Layout, folder: Path) -> None:

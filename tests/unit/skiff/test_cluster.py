@@ -232,6 +232,18 @@ def test_what_is_good_is_kept_and_what_ends_is_made_again(layout: Layout) -> Non
     assert not {"ca", "sa", "etcd/ca"} & set(again), "authorities and the token key stay"
 
 
+def test_a_missing_file_makes_no_new_authority_and_no_new_token_key(layout: Layout) -> None:
+    """People take the key of an authority off the host. The next daily renewal must not make all others strangers."""
+    certificates.ensure(wanted(), layout, ManualClock(NOW))
+    before = [(layout.pki / name).read_bytes() for name in ("ca.crt", "sa.key")]
+    (layout.pki / "sa.pub").unlink()
+    assert certificates.ensure(wanted(), layout, ManualClock(NOW)) == []
+    (layout.pki / "ca.key").unlink()
+    with pytest.raises(SettingsError, match=r"pki/ca\.key.*put back a copy"):
+        certificates.ensure(wanted(), layout, ManualClock(NOW))
+    assert [(layout.pki / name).read_bytes() for name in ("ca.crt", "sa.key")] == before
+
+
 def test_secrets_are_encrypted_with_a_key_that_all_masters_have(layout: Layout) -> None:
     certificates.ensure(wanted(), layout, ManualClock(NOW))
     file = layout.pki / encryption.FILE

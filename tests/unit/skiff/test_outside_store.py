@@ -33,6 +33,13 @@ def test_they_last_as_long_as_their_authority_and_are_kept_meanwhile(tmp_path: P
         outside_store.make(tmp_path, MEMBERS, ManualClock(NOW + 3651 * DAY))
 
 
+def test_an_authority_without_its_key_is_not_replaced(tmp_path: Path) -> None:
+    outside_store.make(tmp_path, MEMBERS, ManualClock(NOW))
+    (tmp_path / "ca.key").unlink()
+    with pytest.raises(SettingsError, match=r"ca\.key.*put back a copy"):
+        outside_store.make(tmp_path, MEMBERS, ManualClock(NOW))
+
+
 def test_those_of_one_year_are_renewed_for_masters_too_as_doctor_says(tmp_path: Path) -> None:
     folder, layout = tmp_path / "certificates", Layout.of(tmp_path / "state")
     outside_store.make(folder, MEMBERS, ManualClock(NOW))

@@ -124,7 +124,8 @@ class Containers:
                 await self._backend.signal(record.id, number)
             running.is_told = True
         try:
-            await asyncio.wait_for(running.exited.wait(), seconds)
+            async with asyncio.timeout(seconds):
+                await running.exited.wait()
         except TimeoutError:
             logger.info("container %s did not end within %g s of signal %d", record.id, seconds, number)
         return running.exited.is_set()

@@ -16,8 +16,8 @@ the uid and resourceVersion of the checked object.
 
 import asyncio
 import logging
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Sequence
+from copy import copy
 
 from msgspec import structs, to_builtins
 
@@ -145,7 +145,9 @@ class GarbageCollector(Syncer):
             for uid in list(vertex.dependents):
                 dependent = self._graph.vertices.get(uid)
                 if dependent is not None and not dependent.is_virtual:
-                    await self._keep_references(dependent, [o for o in dependent.owners if o.uid != vertex.uid])
+                    await self._write(
+                        dependent, "ownerReferences", [o for o in dependent.owners if o.uid != vertex.uid]
+                    )
             await self._remove_finalizer(vertex, ORPHAN)
             return None
         if vertex.waits_for_dependents:
@@ -156,7 +158,7 @@ class GarbageCollector(Syncer):
             if not blocking:
                 await self._remove_finalizer(vertex, FOREGROUND)
         if vertex.owners and not (vertex.is_deleting and not vertex.waits_for_dependents):
-            await self._judge(vertex)
+            await self._judge(copy(vertex))  # the watch changes the vertex while the apiserver is asked for owners
         return None
 
     async def _judge(self, vertex: Vertex) -> None:
@@ -179,11 +181,11 @@ class GarbageCollector(Syncer):
         if solid:
             # Other owners still exist: only references to absent owners are removed.
             gone = {owner.uid for owner in (*dangling, *waiting)}
-            await self._keep_references(vertex, [owner for owner in solid if owner.uid not in gone])
+            await self._write(vertex, "ownerReferences", [owner for owner in solid if owner.uid not in gone])
             return
         if waiting and self._closes_a_circle(vertex):
             free = [structs.replace(o, blockOwnerDeletion=o.blockOwnerDeletion and False) for o in vertex.owners]
-            await self._keep_references(vertex, free)
+            await self._write(vertex, "ownerReferences", free)
             return  # the change will enqueue it again
         if vertex.is_deleting:
             return
@@ -218,14 +220,11 @@ class GarbageCollector(Syncer):
             dependent is not None and dependent.waits_for_dependents for dependent in below
         )
 
-    async def _keep_references(self, vertex: Vertex, kept: list[OwnerReference]) -> None:
-        meta: dict[str, Any] = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion}
-        body = {"metadata": {**meta, "ownerReferences": to_builtins(kept) or None}}
-        with tolerate(404):
-            await self._client.patch(vertex.path, body, MERGE)
-
-    async def _remove_finalizer(self, vertex: Vertex, finalizer: str) -> None:
-        kept = [f for f in vertex.meta.finalizers if f != finalizer]
-        meta = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion, "finalizers": kept or None}
+    async def _write(self, vertex: Vertex, field: str, kept: Sequence[object]) -> None:
+        """Replaces a list in the object's metadata, unless the object has changed."""
+        meta = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion, field: to_builtins(kept) or None}
         with tolerate(404):
             await self._client.patch(vertex.path, {"metadata": meta}, MERGE)
+
+    async def _remove_finalizer(self, vertex: Vertex, finalizer: str) -> None:
+        await self._write(vertex, "finalizers", [one for one in vertex.meta.finalizers if one != finalizer])

@@ -208,6 +208,21 @@ async def test_an_owner_that_exists_though_unseen_protects() -> None:
     assert await world.look_at("uid-a") == []
 
 
+async def test_an_object_that_gets_another_owner_while_it_is_checked_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World()
+    world.graph.observe(SETS, meta("set"))
+    world.graph.observe(PODS, meta("a", "ghost"))
+    answer = world.handle_async_request
+
+    async def adopted_meanwhile(request: httpx.Request) -> httpx.Response:
+        world.graph.observe(PODS, structs.replace(meta("a", "set"), resourceVersion="6"))
+        return await answer(request)
+
+    monkeypatch.setattr(world, "handle_async_request", adopted_meanwhile)
+    ((_, _, options),) = await world.look_at("uid-a")
+    assert options["preconditions"]["resourceVersion"] == "5", "so the apiserver refuses it"
+
+
 async def test_one_solid_owner_is_enough_and_dead_references_go() -> None:
     world = World()
     world.graph.observe(SETS, meta("set"))

@@ -8,7 +8,7 @@ Its rules (upstream's pkg/controller/garbagecollector):
 - Nothing is decided about an object while a version or kind in its references is not served, and never if it is outside
   of all namespaces and names an owner inside of one. References into other namespaces are reported.
 - Deletion in the foreground waits until no dependent with blockOwnerDeletion is left; orphaning first removes the
-  references to the owner.
+  references to the owner. Both begin when the objects of new kinds are listed, or after RESYNC_SECONDS.
 
 The graph alone never leads to a deletion: the apiserver has said that the owners are gone, and every deletion contains
 the uid and resourceVersion of the checked object.
@@ -24,13 +24,14 @@ from msgspec import structs, to_builtins
 from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
+from component_base.tasks import first_of
 from component_base.troubles import Troubles
 from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Vertex
 from controller_manager.views import AnyObject
 from kubeclient import discovery
 from kubeclient.events import EventRecorder, reference_to
 from kubeclient.failures import failures
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import Informer, Informers, wait_synced
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Syncer
 from kubeclient.views import OwnerReference
@@ -60,8 +61,9 @@ class GarbageCollector(Syncer):
         #: They run those of `_informers` that are not shared.
         self.running: dict[str, asyncio.Task[None]] = {}
         self._enqueue: Callable[[str], None] = lambda uid: None
-        #: Objects with an owner of a version or kind that was not served when they were judged.
+        #: Objects with an owner of a version or kind that was not served, or with dependents that were not listed yet.
         self._unresolved: set[str] = set()
+        self._is_listing = False
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._enqueue = enqueue
@@ -91,7 +93,8 @@ class GarbageCollector(Syncer):
             # Their dependents wait, since nobody can be asked for the owners until the kind is served again.
             for uid in self._graph.forget_kinds(gone):
                 self._enqueue(uid)
-        for path in found.keys() - self._informers.keys():
+        new = found.keys() - self._informers.keys()
+        for path in new:
             informer = self._shared.at(path)
             if informer is None:
                 informer = Informer(
@@ -100,11 +103,10 @@ class GarbageCollector(Syncer):
                 self.running[path] = asyncio.ensure_future(informer.run())
             informer.add_handler(self._handler(path))
             self._informers[path] = informer
-        waiting = [asyncio.ensure_future(informer.synced.wait()) for informer in self._informers.values()]
+        self._is_listing = bool(new)
         # A kind whose objects cannot be listed, as without its conversion webhook, must not block the others.
-        _, late = await asyncio.wait(waiting, timeout=RESYNC_SECONDS) if waiting else ((), ())
-        for one in late:
-            one.cancel()
+        await first_of(wait_synced([self._informers[path] for path in new]), self._clock.sleep(RESYNC_SECONDS))
+        self._is_listing = False
         # Check objects again whose owner had an unknown kind: it may be known now, and the owner deleted.
         again, self._unresolved = self._unresolved, set()
         for uid in again:
@@ -135,6 +137,9 @@ class GarbageCollector(Syncer):
     async def sync(self, key: str, now: float) -> float | None:
         vertex = self._graph.vertices.get(key)
         if vertex is None or vertex.is_virtual:
+            return None
+        if self._is_listing and (vertex.orphans_dependents or vertex.waits_for_dependents):
+            self._unresolved.add(key)
             return None
         if vertex.orphans_dependents:
             # A dependent that a late watch has not shown yet would keep its reference, and so be deleted.

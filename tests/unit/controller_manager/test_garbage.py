@@ -1,10 +1,12 @@
 """Which objects the garbage collector checks after a deletion, and what it does with them."""
 
 import asyncio
+import dataclasses
 import json
 from typing import Any, cast, get_type_hints
 
 import httpx
+import msgspec
 import pytest
 from msgspec import structs
 
@@ -18,7 +20,7 @@ from kubeclient.discovery import Resource
 from kubeclient.events import EventRecorder
 from kubeclient.informer import Informer, Informers
 from kubeclient.kubeconfig import KubeConfig
-from kubeclient.rest import RestClient
+from kubeclient.rest import RestClient, WatchEvent
 from kubeclient.views import Meta, OwnerReference
 from tests.manual_clock import ManualClock
 
@@ -305,6 +307,61 @@ async def test_owners_of_a_kind_that_comes_later_are_looked_for_again() -> None:
     assert await world.look_at("uid-a") == []
     await world.collector._follow_once()
     assert again == ["uid-a"]
+
+
+async def learn(world: World, monkeypatch: pytest.MonkeyPatch, *kinds: Resource) -> asyncio.Task[None]:
+    """Lets the collector find these kinds. Their objects come when the test sends them to the shared informers."""
+
+    async def served(*_: object, **__: object) -> list[Resource]:
+        return [dataclasses.replace(one, verbs=("delete", "list", "watch")) for one in kinds]
+
+    monkeypatch.setattr("kubeclient.discovery.resources", served)
+    for one in kinds:
+        world.collector._shared.of(one.collection, AnyObject)
+    following = spawn(world.collector._follow_once(), "follow")
+    await asyncio.sleep(0)
+    return following
+
+
+def show(world: World, collection: str, *found: Meta) -> None:
+    """Sends the first list of a kind."""
+    informer = world.collector._shared.of(collection, AnyObject)
+    for one in found:
+        informer.apply(WatchEvent("ADDED", msgspec.json.encode(AnyObject(one))))
+    informer.synced.set()
+
+
+@pytest.mark.parametrize(("finalizer", "done"), [(ORPHAN, ["a", "set"]), (FOREGROUND, [])])
+async def test_after_a_start_owners_stay_until_their_dependents_are_known(
+    finalizer: str, done: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world, again = World(), list[str]()
+    world.collector.watch(again.append)
+    following = await learn(world, monkeypatch, *SERVED.values())
+    show(world, SETS, meta("set", finalizers=[finalizer], deleting=True))
+    for _ in range(2):
+        assert await world.look_at("uid-set") == []
+        world.clock.advance(2 * REST_SECONDS)
+    again.clear()
+    show(world, PODS, meta("a", "set"))
+    show(world, NAMESPACES)
+    await following
+    assert "uid-set" in again
+    await world.look_at("uid-set")
+    world.clock.advance(2 * REST_SECONDS)
+    assert [name for _, name, _ in await world.look_at("uid-set")] == done
+
+
+async def test_a_kind_that_cannot_be_listed_keeps_owners_waiting_only_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    world = World()
+    following = await learn(world, monkeypatch, *SERVED.values())
+    show(world, SETS, meta("set", finalizers=[FOREGROUND], deleting=True))
+    await asyncio.sleep(0)
+    world.clock.advance(RESYNC_SECONDS)
+    await following
+    following = await learn(world, monkeypatch, *SERVED.values())
+    assert [name for _, name, _ in await world.look_at("uid-set")] == ["set"]
+    await following
 
 
 async def test_it_learns_owners_from_what_other_controllers_watch(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -39,7 +39,7 @@ from kubeclient.views import OwnerReference
 log = logging.getLogger(__name__)
 
 #: Kinds whose objects own nothing, have no owners that matter, and change all the time.
-IGNORED = frozenset({("", "events"), ("events.k8s.io", "events"), ("coordination.k8s.io", "leases")})
+IGNORED = frozenset({("", "events"), ("events.k8s.io", "events")})
 RESYNC_SECONDS = 30.0
 #: The collector may hear of a change so many seconds late: it watches nearly all objects, and few changes need work.
 REST_SECONDS = 0.1

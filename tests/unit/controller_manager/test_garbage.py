@@ -364,6 +364,15 @@ async def test_a_kind_that_cannot_be_listed_keeps_owners_waiting_only_once(monke
     await following
 
 
+async def test_a_lease_goes_with_its_owner(monkeypatch: pytest.MonkeyPatch) -> None:
+    world, leases = World(), Resource("coordination.k8s.io", "v1", "leases", "Lease", True, ())
+    following = await learn(world, monkeypatch, SERVED["apps/v1", "ReplicaSet"], leases)
+    show(world, SETS)
+    show(world, leases.collection, meta("a", "ghost"))
+    await following
+    assert [entry[:2] for entry in await world.look_at("uid-a")] == [("DELETE", "a")]
+
+
 async def test_it_learns_owners_from_what_other_controllers_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     views: dict[str, Any] = {}
     follow = Informers.of

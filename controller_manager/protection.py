@@ -61,8 +61,7 @@ class ClaimProtectionController(Controller):
             return NOTHING
         pods, meta = self._pods.indexed("claim", key), claim.metadata
         in_use = any(map(_uses, pods)) or key in self._used
-        path = f"/api/v1/namespaces/{meta.namespace}/persistentvolumeclaims/{meta.name}"
-        plan = _protect(meta, path, CLAIM_FINALIZER, in_use)
+        plan = _protect(meta, claim.path, CLAIM_FINALIZER, in_use)
         status = str(all(pod.is_terminal for pod in pods))
         known = any((one.type, one.status) == ("Unused", status) for one in claim.status.conditions)
         if known or meta.deletionTimestamp is not None or claim.status.phase != "Bound":
@@ -71,7 +70,7 @@ class ClaimProtectionController(Controller):
         told = {"type": "Unused", "status": status, "lastTransitionTime": timestamps.format(now)}
         told |= {"reason": reason, "message": f"{who} currently referencing this PVC"}
         body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [told]}}
-        return Plan([*plan.batches, [Patch(f"{path}/status", body)]])
+        return Plan([*plan.batches, [Patch(f"{claim.path}/status", body)]])
 
 
 class VolumeProtectionController(Controller):
@@ -84,8 +83,7 @@ class VolumeProtectionController(Controller):
         volume = self._volumes.get(key)
         if volume is None:
             return NOTHING
-        path = f"/api/v1/persistentvolumes/{volume.metadata.name}"
-        return _protect(volume.metadata, path, VOLUME_FINALIZER, volume.status.phase == "Bound")
+        return _protect(volume.metadata, volume.path, VOLUME_FINALIZER, volume.status.phase == "Bound")
 
 
 class AttributesClassProtectionController(Controller):

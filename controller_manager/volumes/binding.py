@@ -99,10 +99,14 @@ class Volumes:
     def __init__(self, informers: Informers) -> None:
         self._claims = informers.of(volumes.CLAIMS, volumes.Claim)
         self._volumes = informers.of(volumes.VOLUMES, volumes.Volume)
+        self._volumes.add_index("reserved for", lambda v: [r.key] if (r := v.spec.claimRef) else [])
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
+        def of_claim(claim: volumes.Claim) -> list[str]:  # it does not name all that are reserved for it
+            return [one.metadata.name for one in self._volumes.indexed("reserved for", claim.metadata.key)]
+
         self._volumes.add_key_handler(enqueue)
-        self._claims.add_key_handler(enqueue, lambda claim: [claim.spec.volumeName] if claim.spec.volumeName else [])
+        self._claims.add_key_handler(enqueue, of_claim)
 
     def plan(self, key: str) -> Plan:
         volume = self._volumes.get(key)

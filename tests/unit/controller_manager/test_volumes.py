@@ -237,6 +237,18 @@ def test_a_policy_that_nobody_can_carry_out_fails_the_volume(policy: str, reason
     assert world.events[0][0] == reason
 
 
+def test_a_volume_is_released_if_its_claim_goes_before_it_is_bound() -> None:
+    world = Storage()
+    world.claim()
+    world.volume("one", claimRef={"namespace": "x", "name": "data", "uid": "uid-data"})
+    world.until_quiet("one")
+    world.keys.clear()
+    world.drop(CLAIMS, "data")
+    for key in list(world.keys):
+        world.until_quiet(key)
+    assert world.status(VOLUMES, "one")["phase"] == "Released"
+
+
 def test_a_volume_is_not_released_before_the_claims_are_known() -> None:
     """The scheduler may reserve it before the claim reaches this cache, and released data may be deleted at once."""
     world = Storage()

@@ -37,6 +37,7 @@ class Claims:
         self._classes = informers.of(volumes.CLASSES, volumes.StorageClass)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._claims.add_index("class of unbound", lambda c: [] if c.is_bound else [c.class_name])
+        self._claims.add_index("volume", lambda c: [c.spec.volumeName])
         self._volumes.add_index("class", lambda v: [v.class_name])
         self._volumes.add_index("reserved for", lambda v: [r.key] if (r := v.spec.claimRef) else [])
         self._pods.add_index("waiting with claim", lambda p: [] if p.spec.nodeName or p.is_terminal else claims_of(p))
@@ -47,7 +48,8 @@ class Claims:
 
         def of_volume(volume: volumes.Volume) -> list[str]:
             ref = volume.spec.claimRef
-            return unbound(volume.class_name) if ref is None else [ref.key]
+            naming = [one.metadata.key for one in self._claims.indexed("volume", volume.metadata.name)]
+            return naming + (unbound(volume.class_name) if ref is None else [ref.key])
 
         self._claims.add_key_handler(enqueue)
         self._volumes.add_key_handler(enqueue, of_volume)

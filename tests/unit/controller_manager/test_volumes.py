@@ -337,6 +337,20 @@ def test_a_bound_claim_whose_volume_is_gone_is_lost() -> None:
     assert world.events[-1] == ("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
 
 
+def test_a_lost_claim_gets_its_volume_when_that_is_created_again() -> None:
+    world = Storage()
+    world.volume("one")
+    world.claim()
+    world.until_quiet("x/data")
+    world.drop(VOLUMES, "one")
+    world.until_quiet("x/data")
+    world.keys.clear()
+    world.volume("one")
+    for key in list(world.keys):
+        world.until_quiet(key)
+    assert world.bound() == "one"
+
+
 def test_a_new_volume_becomes_available() -> None:
     world = Storage()
     world.volume("one", phase="Pending")

@@ -57,10 +57,10 @@ class Evictions:
         self._where[node] = name
         if ready:
             zone.turns.pop(node, None)
-        if EXCLUDED in labels:
-            return moved
-        zone.ready += ready - zone.nodes.get(node, False)
-        zone.nodes[node] = ready
+        zone.ready -= zone.nodes.pop(node, False)
+        if EXCLUDED not in labels:
+            zone.ready += ready
+            zone.nodes[node] = ready
         return [*moved, *self._judge(zone, now)]
 
     def forget(self, node: str, now: float) -> Iterable[str]:

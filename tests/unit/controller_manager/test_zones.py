@@ -44,3 +44,12 @@ def test_who_waited_is_named_when_a_node_comes_back() -> None:
     evictions.observe("a", {}, True, 6.0)
     assert list(evictions.forget("c", 7.0)) == []
     assert evictions.wait("b", 15.0) == 0
+
+
+def test_a_node_that_is_excluded_later_no_longer_counts() -> None:
+    evictions = Evictions(Rates())
+    for name in ("master", "worker"):
+        evictions.observe(name, {}, True, 0.0)
+    evictions.observe("master", {EXCLUDED: ""}, True, 1.0)
+    evictions.observe("worker", {}, False, 2.0)
+    assert evictions.wait("worker", 2.0) is None, "no node that counts is ready"

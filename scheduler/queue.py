@@ -97,13 +97,11 @@ class SchedulingQueue:
             return
         first, longest = self.backoff
         found.ready_at = now + min(longest, first * 2.0 ** min(found.attempts - 1, 30))  # more may overflow
+        found.blocked_by = blocked_by
         if blocked_by and not found.moved_meanwhile:
-            self._put(found, None)
-            found.blocked_by = blocked_by
             self._put(found, QueuePlace.UNSCHEDULABLE)
             self._wake_at(found, now + UNSCHEDULABLE_SECONDS)
         else:
-            found.blocked_by = blocked_by
             self._put(found, QueuePlace.BACKOFF)
             self._wake_at(found, found.ready_at)
 

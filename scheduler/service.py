@@ -130,13 +130,14 @@ class SchedulerService:
         self._moved(None)  # every pod may fit on a new node
 
     def on_pod(self, old: Pod | None, new: Pod | None) -> None:
-        if new is None:
-            assert old is not None
-            self._gone(old.metadata)
-            return
-        if old is not None and old.metadata.uid != new.metadata.uid:
-            self._gone(old.metadata)  # it was deleted and created again between two watch events
+        if old is not None and (new is None or old.metadata.uid != new.metadata.uid):
+            self._gone(old.metadata)  # it may have been created again between two watch events
             old = None
+        if new is None:
+            return
+        kept = old.status.nominatedNodeName if old is not None and not old.spec.nodeName else ""
+        if kept and kept != (new.spec.nodeName or new.status.nominatedNodeName):
+            self._moved(queue.POD_GONE)  # the room that was kept for it is free
         if new.spec.nodeName:
             self.queue.remove(new.metadata.uid)
             self._reports.drop(new.metadata.uid)

@@ -479,6 +479,20 @@ async def test_a_nomination_ends_with_its_pod(world: World) -> None:
     assert world.cluster.bound == {"low": "a"}
 
 
+@pytest.mark.parametrize("elsewhere", [True, False])
+async def test_the_room_of_a_nomination_that_has_ended_is_given_to_others(world: World, elsewhere: bool) -> None:
+    world.add_nodes("a", cpu="1")
+    held = make_pod("high", cpu="800m", priority=100, schedulingGates=[{"name": "wait"}])
+    high = msgspec.structs.replace(held, status=PodStatus(nominatedNodeName="a"))
+    world.service.on_pod(None, high)
+    world.service.on_pod(None, make_pod("low", cpu="800m", priority=1))
+    await world.settle(10.0)
+    assert not world.cluster.bound
+    world.service.on_pod(high, make_pod("high", cpu="800m", priority=100, node="b") if elsewhere else held)
+    await world.settle()
+    assert world.cluster.bound == {"low": "a"}
+
+
 async def test_the_more_important_takes_the_room_of_the_less_important(world: World) -> None:
     world.add_nodes("a", cpu="1")
     low = make_pod("low", cpu="800m", priority=1)

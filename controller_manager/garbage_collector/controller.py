@@ -21,7 +21,6 @@ from copy import copy
 
 from msgspec import structs, to_builtins
 
-from apimachinery import Obj
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
 from component_base.tasks import first_of
@@ -61,7 +60,7 @@ class GarbageCollector(Syncer):
         #: They run those of `_informers` that are not shared.
         self.running: dict[str, asyncio.Task[None]] = {}
         self._enqueue: Callable[[str], None] = lambda uid: None
-        #: Objects with an owner of a version or kind that was not served, or with dependents that were not listed yet.
+        #: Objects to check again: an owner was not served or not in the graph, or dependents were not listed yet.
         self._unresolved: set[str] = set()
         self._is_listing = False
 
@@ -175,7 +174,7 @@ class GarbageCollector(Syncer):
                 return
             if resource.namespaced and not vertex.meta.namespace:
                 return
-            if await self._is_absent(owner, resource.path(vertex.meta.namespace, owner.name)):
+            if await self._is_absent(vertex, owner, resource.path(vertex.meta.namespace, owner.name)):
                 dangling.append(owner)
             elif (above := self._graph.vertices.get(owner.uid)) is not None and above.waits_for_dependents:
                 waiting.append(owner)
@@ -203,16 +202,15 @@ class GarbageCollector(Syncer):
         with tolerate(404):
             await self._client.delete(vertex.path, options)
 
-    async def _is_absent(self, owner: OwnerReference, path: str) -> bool:
+    async def _is_absent(self, vertex: Vertex, owner: OwnerReference, path: str) -> bool:
         above = self._graph.vertices.get(owner.uid)
         if above is not None and not above.is_virtual and above.path == path:
             return False
         if above is not None and above.absent_at == path:
             return True
-        found: Obj = {}
-        with tolerate(404):
-            found = await self._client.get(path)
+        found = await self._client.find(path) or {}
         if (found.get("metadata") or {}).get("uid") == owner.uid:
+            self._unresolved.add(vertex.uid)  # it may be deleted before a watch shows it
             return False
         if above is not None:
             above.absent_at = path

@@ -65,17 +65,14 @@ class Graph:
 
     def observe(self, collection: str, meta: Meta) -> set[str]:
         vertex = self.vertices.get(meta.uid)
-        doubtful: set[str] = set()
         if vertex is None:
-            vertex = self.vertices[meta.uid] = Vertex(meta.uid, collection, meta)
-            before: set[str] = set()
-            blocked: set[str] = set()
-        else:
-            was_virtual, before, blocked = vertex.is_virtual, {o.uid for o in vertex.owners}, _blocked(vertex)
-            vertex.collection, vertex.meta = collection, meta
-            if was_virtual:
-                before, vertex.absent_at = set(), ""
-                doubtful = self._greet(vertex)
+            vertex = self.vertices[meta.uid] = Vertex(meta.uid, "", meta)
+        was_virtual, before, blocked = vertex.is_virtual, {o.uid for o in vertex.owners}, _blocked(vertex)
+        vertex.collection, vertex.meta = collection, meta
+        doubtful: set[str] = set()
+        if was_virtual:
+            before, vertex.absent_at = set(), ""
+            doubtful = self._greet(vertex)
         after = {owner.uid for owner in vertex.owners}
         for gone in before - after:
             self._unlink(gone, meta.uid)

@@ -210,6 +210,16 @@ async def test_an_owner_that_exists_though_unseen_protects() -> None:
     assert await world.look_at("uid-a") == []
 
 
+async def test_an_owner_that_no_watch_shows_is_asked_for_again() -> None:
+    """It may be created and deleted while the watch of its kind is broken."""
+    world, again = World(api="", apis="", ghost="uid-ghost"), list[str]()
+    world.collector.watch(again.append)
+    world.graph.observe(PODS, meta("a", "ghost"))
+    assert await world.look_at("uid-a") == []
+    await world.collector._follow_once()
+    assert again == ["uid-a"]
+
+
 async def test_an_object_that_gets_another_owner_while_it_is_checked_is_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     world = World()
     world.graph.observe(SETS, meta("set"))

@@ -169,9 +169,9 @@ class ResourceClaimController(Controller):
         if (consumer.apiGroup, consumer.resource) != ("", "pods"):
             return True  # of a kind that others look after
         pod = self._pods.get(f"{claim.namespace}/{consumer.name}")
-        if pod is not None:
+        if pod is not None and pod.metadata.uid == consumer.uid:
             self._missing.pop(consumer.uid, None)
-            return pod.metadata.uid == consumer.uid and not _is_done(pod)
+            return not _is_done(pod)
         if consumer.uid in self._deleted:
             return False
         is_new = now - self._missing.setdefault(consumer.uid, now) < DOUBT_SECONDS

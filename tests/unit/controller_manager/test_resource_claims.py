@@ -105,6 +105,18 @@ def test_a_user_keeps_its_devices_while_the_watch_of_pods_is_broken() -> None:
     assert world.step("x/c").is_empty
 
 
+def test_a_user_keeps_its_devices_while_the_watch_shows_an_earlier_pod_of_its_name() -> None:
+    world = Claims()
+    world.put(PODS, pod("p", meta={"uid": "earlier"}))
+    world.add_claim("c", "p")
+    world.step("x/c")
+    assert world.status(CLAIMS, "c").get("allocation")
+    world.now = NOW + DOUBT_SECONDS
+    world.caches.catch_up(PODS)
+    world.step("x/c")
+    assert not world.status(CLAIMS, "c").get("allocation"), "the other pod is the later one"
+
+
 def test_a_claim_made_for_a_pod_goes_with_its_end() -> None:
     world = Claims()
     owner = {"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "uid-p", "controller": True}

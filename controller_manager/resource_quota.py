@@ -13,7 +13,6 @@ from typing import Any
 from weakref import WeakSet
 
 from apimachinery import Obj
-from apimachinery.errors import tolerate
 from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
 from controller_manager.views import Pod, ResourceQuota, Service
@@ -122,10 +121,7 @@ class ResourceQuotaController(Syncer):
 
     async def _items(self, path: str) -> Sequence[Obj]:
         """None if the apiserver does not serve the kind: --runtime-config may switch it off."""
-        found: Obj = {}
-        with tolerate(404):
-            found = await self._client.get(path)
-        return found.get("items") or ()
+        return (await self._client.find(path) or {}).get("items") or ()
 
 
 def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:

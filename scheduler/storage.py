@@ -136,9 +136,8 @@ async def write_bindings(client: RestClient, bindings: Sequence[Binding], node: 
     for binding in bindings:
         claim, volume = binding.claim.metadata, binding.volume
         if volume is None:
-            path = f"/api/v1/namespaces/{claim.namespace}/persistentvolumeclaims/{claim.name}"
             body: dict[str, Any] = {"metadata": {"uid": claim.uid, "annotations": {volumes.SELECTED_NODE: node}}}
-            answer = await client.patch(path, body, MERGE)
+            answer = await client.patch(binding.claim.path, body, MERGE)
             written.append(Binding(binding.claim, None, int(answer["metadata"]["resourceVersion"])))
             continue
         written.append(binding)
@@ -148,5 +147,5 @@ async def write_bindings(client: RestClient, bindings: Sequence[Binding], node: 
         if volume.spec.claimRef is None:
             head["annotations"] = {volumes.BOUND_BY_CONTROLLER: "yes"}
         body = {"metadata": head, "spec": {"claimRef": reference_to("v1", "PersistentVolumeClaim", claim)}}
-        await client.patch(f"/api/v1/persistentvolumes/{volume.metadata.name}", body, MERGE)
+        await client.patch(volume.path, body, MERGE)
     return written

@@ -145,7 +145,7 @@ class ProxyService:
     def is_healthy(self) -> bool:
         """Whether the kernel has our rules, as far as we know, and no change waits for longer than upstream allows."""
         since = self._waiting_since
-        return self._writer.is_there and (since is None or self._clock.monotonic() - since < LATE_SECONDS)
+        return self._had_rules and (since is None or self._clock.monotonic() - since < LATE_SECONDS)
 
     @property
     def node_is_leaving(self) -> bool:

@@ -221,3 +221,19 @@ OURS = node("n1", "10.244.1.0/24", day=5)
 )
 def test_routes_lead_to_the_other_nodes(others: list[Node], routes: dict[str, str]) -> None:
     assert wanted([*others, OURS], "n1", "10.244.0.0/16")[0] == routes
+
+
+async def test_a_node_is_healthy_while_its_rules_are_being_changed(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The old rules work meanwhile. Load balancers would take the node out, and its pods with it."""
+    states: list[bool] = []
+
+    async def apply(transaction: str) -> None:
+        states.append(world.service.is_healthy)
+
+    monkeypatch.setattr(world.kernel, "apply", apply)
+    for address in ("10.244.0.2", "10.244.0.3"):
+        world.web(address)
+        await world.service.sync()
+    assert states == [False, True]

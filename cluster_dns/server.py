@@ -76,7 +76,7 @@ class DnsServer(asyncio.DatagramProtocol):
                 target = wire.next_name(inner)
         except Exception:  # one Service with an odd name must not keep those of others away
             log.debug("no answer for %s", query.question, exc_info=True)
-            return wire.failure(query, dns.rcode.SERVFAIL), None
+            return wire.empty_response(query, dns.rcode.SERVFAIL), None
         return response, None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -120,7 +120,7 @@ class DnsServer(asyncio.DatagramProtocol):
             log.debug("forwarding failed: %s", error)
         except Exception:  # whatever other servers say, this one goes on
             log.debug("the answer for %s has no known form", target, exc_info=True)
-        return _counted(ours if ours is not None else wire.failure(query, dns.rcode.SERVFAIL))
+        return _counted(ours if ours is not None else wire.empty_response(query, dns.rcode.SERVFAIL))
 
     async def _serve_tcp(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         client = writer.get_extra_info("peername")[0]

@@ -40,18 +40,18 @@ def parse(data: bytes) -> dns.message.Message:
 def respond(query: dns.message.Message, zone: Zone, rotation: int) -> dns.message.Message | None:
     """The authoritative answer; None for a name outside of the cluster's zones."""
     if query.opcode() != 0 or len(query.question) != 1:
-        return failure(query, dns.rcode.NOTIMP if query.opcode() else dns.rcode.FORMERR)
+        return empty_response(query, dns.rcode.NOTIMP if query.opcode() else dns.rcode.FORMERR)
     question = query.question[0]
     name = question.name.to_text().lower()
     answer = zone.lookup(name, dns.rdatatype.to_text(question.rdtype))
     if answer.verdict is ZoneOutcome.NOT_OURS:
         return None
     if not answer.records and not zone.is_complete:
-        return failure(query, dns.rcode.SERVFAIL)
-    response = dns.message.make_response(query, recursion_available=True)
+        return empty_response(query, dns.rcode.SERVFAIL)
+    response = empty_response(
+        query, dns.rcode.NXDOMAIN if answer.verdict is ZoneOutcome.NXDOMAIN else dns.rcode.NOERROR
+    )
     response.flags |= dns.flags.AA
-    if answer.verdict is ZoneOutcome.NXDOMAIN:
-        response.set_rcode(dns.rcode.NXDOMAIN)
     turn = rotation % len(answer.records) if answer.records else 0
     add(response.answer, answer.records[turn:] + answer.records[:turn])
     add(response.additional, answer.extra)
@@ -83,8 +83,9 @@ def _record_set(record: DnsRecord) -> dns.rrset.RRset:
     return dns.rrset.from_text(f"{record.name}.", TTL_SECONDS, dns.rdataclass.IN, record.type, record.data)
 
 
-def failure(query: dns.message.Message, code: int) -> dns.message.Message:
-    response = dns.message.make_response(query, recursion_available=True)
+def empty_response(query: dns.message.Message, code: int) -> dns.message.Message:
+    """Never padded: that hides nothing without encryption, and would make a full datagram too long."""
+    response = dns.message.make_response(query, recursion_available=True, pad=0)
     response.set_rcode(dns.rcode.Rcode(code))
     return response
 

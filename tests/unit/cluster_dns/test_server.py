@@ -224,8 +224,9 @@ async def test_external_names_that_stay_in_the_cluster(
     assert bool(answer.authority) is (not addresses and code == dns.rcode.NOERROR and name != "loop")
 
 
-async def test_of_many_addresses_behind_an_external_name_those_that_fit_are_told() -> None:
-    """Many clients never ask over TCP."""
+@pytest.mark.parametrize("pad", [0, 128])
+async def test_of_many_addresses_behind_an_external_name_those_that_fit_are_told(pad: int) -> None:
+    """Many clients never ask over TCP. Some pad their queries, as `dig +padding` does."""
     outside = dns.message.make_response(dns.message.make_query("many.example", "A"))
     outside.answer = [dns.rrset.from_text_list("many.example.", 5, "IN", "A", [f"192.0.2.{one}" for one in range(99)])]
 
@@ -239,7 +240,8 @@ async def test_of_many_addresses_behind_an_external_name_those_that_fit_are_told
     async with asyncio.TaskGroup() as tasks:
         server = DnsServer(zone, AUDIENCE, Resolver(list, system_rng(), ManualClock()), tasks)
         server.connection_made(transport)
-        server.datagram_received(dns.message.make_query("out.x.svc.cluster.local", "A").to_wire(), (POD, 5353))
+        query = dns.message.make_query("out.x.svc.cluster.local", "A", payload=1232 if pad else None, pad=pad)
+        server.datagram_received(query.to_wire(), (POD, 5353))
     ((data, _),) = transport.sent
     answer = dns.message.from_wire(data)
     assert answer.flags & dns.flags.TC

@@ -21,6 +21,7 @@ from cluster_dns.forward import Forwarder, NoAnswer
 from cluster_dns.shares import NoShare, Shares
 from cluster_dns.zone import Zone
 from component_base import metrics
+from component_base.rng import system_rng
 from component_base.tallies import Gauge
 from serving.host import App, small_app
 
@@ -48,7 +49,7 @@ class DnsServer(asyncio.DatagramProtocol):
         self._audience = audience
         self._forwarder = forwarder
         self._tasks = tasks
-        self._rotation = 0
+        self._rng = system_rng()
         self._forwarded = Shares(FORWARDED)
         self._connections = Shares(TCP_CONNECTIONS)
 
@@ -61,14 +62,14 @@ class DnsServer(asyncio.DatagramProtocol):
 
     def _answer(self, query: Message) -> tuple[Message | None, Name | None]:
         """The zone's answer with its CNAMEs, and the outside name where they end. None: the resolvers get the query."""
-        self._rotation += 1
+        rotation = self._rng.getrandbits(16)  # a counter would keep step with clients that ask for A and AAAA in turn
         try:
-            response = wire.respond(query, self._zone, self._rotation)
+            response = wire.respond(query, self._zone, rotation)
             target = wire.next_name(response) if response is not None else None
             for _ in range(MAX_ALIASES):
                 if response is None or target is None:
                     break
-                inner = wire.respond(wire.follow(query, target), self._zone, self._rotation)
+                inner = wire.respond(wire.follow(query, target), self._zone, rotation)
                 if inner is None:
                     return response, target
                 response.answer += inner.answer

@@ -258,3 +258,18 @@ async def test_metrics_are_for_the_same_people(source: str, status: int) -> None
     app: Any = pages(lambda: True, AUDIENCE)
     await app({"type": "http", "path": "/metrics", "client": (source, 5353)}, None, send)
     assert sent[0]["status"] == status
+
+
+async def test_clients_that_ask_for_both_families_are_spread_over_two_endpoints() -> None:
+    """Most resolvers send two queries for each name, and most programs take the first address."""
+    zone, transport = Zone("cluster.local"), Transport()
+    zone.set_service("x/db", views.Service(BriefMeta("db", "x"), views.ServiceSpec(clusterIP="None")))
+    ends = tuple(views.SliceEndpoint((address,)) for address in ("10.244.0.1", "10.244.0.2"))
+    zone.set_slice("x/db", "db", views.EndpointSlice(BriefMeta("db", "x"), endpoints=ends))
+    async with asyncio.TaskGroup() as tasks:
+        server = DnsServer(zone, AUDIENCE, Forwarder(list, system_rng(), ManualClock()), tasks)
+        server.connection_made(transport)
+        for kind in 64 * ["A", "AAAA"]:
+            server.datagram_received(dns.message.make_query("db.x.svc.cluster.local", kind).to_wire(), (POD, 5353))
+    firsts = {dns.message.from_wire(data).answer[0][0].address for data, _ in transport.sent[::2]}
+    assert firsts == {"10.244.0.1", "10.244.0.2"}

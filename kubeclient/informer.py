@@ -289,7 +289,7 @@ class Informer(Generic[V]):
         present = {self._put(_key(_head(raw).metadata), raw) for raw in answer.items or ()}
         for key in [key for key in self._objects if key not in present]:
             self._remove(key)
-        self._since = answer.metadata.resourceVersion
+        self._since, self.revision = answer.metadata.resourceVersion, 0  # that of a restored store may be lower
         self._advance(self._since)
         self.synced.set()
 

@@ -219,6 +219,7 @@ async def test_after_a_short_break_it_goes_on_without_a_list(
             await asyncio.sleep(0)
         clock.advance(1)
     assert "".join(sorted(pod.metadata.name for pod in informer.values())) == sees
+    assert informer.revision == api.revision, "controllers tell by it whether the copy shows what they wrote"
 
 
 async def test_the_last_words_of_an_object_are_told_before_it_is_gone(api: MemoryApi, clock: ManualClock) -> None:

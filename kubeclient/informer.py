@@ -225,9 +225,14 @@ class Informer(Generic[V]):
                 else:
                     await self._take_list(is_short and self.synced.is_set() and self._since not in ("", "0"))
                 delay, is_short = FIRST_DELAY, True
+                fruitless = 0
                 while self.synced.is_set():
+                    since, soon = self._since, self._clock.monotonic() + FIRST_DELAY
                     await self._follow()
                     delay = FIRST_DELAY
+                    fruitless = fruitless + 1 if self._since == since and self._clock.monotonic() < soon else 0
+                    if fruitless > 1:  # a tunnel without a server behind it closes each connection at once
+                        await self._clock.sleep(FIRST_DELAY * (1 + self._rng.random()))
             except Expired:
                 self._since = ""
                 continue
@@ -312,12 +317,9 @@ class Informer(Generic[V]):
             pass  # the apiserver stopped in the middle of a chunk; the events before it are valid
 
     def apply(self, event: WatchEvent) -> str:
-        """Applies one event; returns its resourceVersion. Raises Expired or StatusError for an ERROR event."""
+        """Applies one event; returns its resourceVersion. Raises StatusError for an ERROR event."""
         if event.type == "ERROR":
-            error = refusal(500, event.object)
-            if error.code == 410:
-                raise Expired
-            raise error
+            raise refusal(500, event.object)
         meta = _head(event.object).metadata
         if event.type == "BOOKMARK":
             self.synced.set()

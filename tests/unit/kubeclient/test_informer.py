@@ -325,3 +325,26 @@ async def test_a_condition_that_fails_is_the_trouble_of_who_waits(informer: Info
     with pytest.raises(KeyError):
         await waits
     assert len(informer) == 1
+
+
+@pytest.mark.parametrize("is_cut", [False, True])
+async def test_watches_that_end_at_once_are_not_repeated_without_a_pause(
+    api: MemoryApi, informer: Informer[Pod], clock: ManualClock, monkeypatch: pytest.MonkeyPatch, is_cut: bool
+) -> None:
+    """A tunnel or a load balancer without a server behind it accepts connections, and closes them."""
+
+    def end(*_: object, **__: object) -> httpx.Response:
+        if is_cut:
+            raise httpx.RemoteProtocolError("the server closed the connection without an answer")
+        return httpx.Response(200)
+
+    await informer.synced.wait()
+    with monkeypatch.context() as patch:
+        patch.setattr(api, "_watch", end)
+        api.drop()
+        for _ in range(200):
+            await asyncio.sleep(0)
+    assert len(api.log) <= 3
+    api.put(f"{PODS}/a", body("a"))
+    clock.advance(2 * FIRST_DELAY)
+    await until(lambda: len(informer) == 1)

@@ -44,6 +44,10 @@ class Pods:
         if old is not None:
             self._take_out(old, None)
 
+    def is_free(self, address: str) -> bool:
+        """False for addresses of the other IP family."""
+        return (":" in address) == self._network.v6 and address not in self._holders
+
     def _may_have(self, pod: PodAddress, address: str) -> bool:
         if (":" in address) != self._network.v6:
             return False

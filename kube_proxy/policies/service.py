@@ -5,6 +5,7 @@ As long as the cluster has no policy, there is no table, and only policies are w
 
 import asyncio
 import logging
+from functools import partial
 from pathlib import Path
 
 import msgspec
@@ -139,10 +140,14 @@ class PolicyService:
         draft = table.prepare(self._network)
         self._pods = current = Pods(draft, self._network)
         namespaces.add_handler(self._on_namespace)
-        pods.add_handler(self._on_pod)
-        for key, pod in self._announced.items():
-            if pods.get(key) is None:
+        announced = list(self._announced.items())
+        pods.add_index("address", lambda pod: pod.addresses)
+        pods.add_handler(partial(self._on_pod, pods))
+        for key, pod in announced:  # last, since pods that wait for a new address still show their old one
+            if (shown := pods.get(key)) is None:
                 current.put(pod)
+            else:
+                self._on_pod(pods, None, shown)
         for key, policy in self._policies.items():
             with self._troubles.of(key):
                 current.isolation.put_policy(policy)
@@ -195,7 +200,7 @@ class PolicyService:
         self._pods.peers.label(found.metadata.name, new.metadata.labels if new is not None else None)
         self._changed.set()
 
-    def _on_pod(self, old: PodAddress | None, new: PodAddress | None) -> None:
+    def _on_pod(self, pods: Informer[PodAddress], old: PodAddress | None, new: PodAddress | None) -> None:
         assert self._pods is not None
         if new is None:
             assert old is not None
@@ -208,6 +213,10 @@ class PolicyService:
             else:
                 self._announced.pop(new.metadata.key, None)
             self._pods.put(new)
+        # The pod may have kept its old address from the one that really has it.
+        for address in filter(self._pods.is_free, old.addresses if old is not None else ()):
+            for other in pods.indexed("address", address):
+                self._on_pod(pods, None, other)
         self._changed.set()
 
 

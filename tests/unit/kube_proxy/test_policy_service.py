@@ -159,6 +159,31 @@ async def test_an_address_that_a_new_pod_has_got_does_not_return_to_the_old_one(
     assert "delete element ip network-policies isolated-ingress { 10.244.0.2 }" in world.kernel.texts[-1]
 
 
+@pytest.mark.parametrize("is_deleted", [False, True])
+async def test_a_pod_gets_its_address_when_another_no_longer_shows_it(world: World, is_deleted: bool) -> None:
+    """After a node's restart, a pod that still waits shows its old address. A list does not tell whose it is."""
+    world.put("runs", "10.244.0.2", app="web")
+    world.put("waits", "10.244.0.2")
+    world.deny(app="web")
+    await world.after()
+    if is_deleted:
+        world.api.remove(f"{PODS}/waits")
+    else:
+        world.put("waits", "10.244.0.3")
+    await world.after()
+    assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[-1]
+
+
+@pytest.mark.parametrize("shown", ["10.244.0.2", "10.244.0.9"])
+async def test_an_announced_address_counts_more_than_an_old_one_in_the_first_list(world: World, shown: str) -> None:
+    world.put("runs", shown, app="web")
+    world.put("waits", "10.244.0.2")
+    await world.announce("runs", "10.244.0.2", app="web")
+    world.deny(app="web")
+    await world.after()
+    assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[0]
+
+
 async def test_what_the_kernel_refuses_or_loses_is_written_as_a_whole(world: World) -> None:
     world.put("a", "10.244.0.2")
     world.kernel.refuse = 1

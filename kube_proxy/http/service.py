@@ -147,10 +147,10 @@ class HttpProxy:
             if not refused:
                 raise
             log.error("%d documents with routes are left out, since HAProxy refuses them: %s", len(refused), error)
-            self._refused |= refused
             # The present worker was told of endpoints as an old one; only new files tell for sure where they are.
             self._applied = None
             await self._take([one for one in documents if one not in refused])
+            self._refused |= refused  # only now it is sure that HAProxy takes files without them
 
     async def _take(self, documents: Sequence[RoutesDocument], taken: frozenset[int] = frozenset()) -> None:
         """Without the listeners on `taken` ports, which are tried again with the next change of routes."""

@@ -19,7 +19,7 @@ import pytest
 
 from component_base.pki import CertificateAuthority, Usage
 from kube_proxy.http import haproxy
-from kube_proxy.http.process import HaproxyProcess, ProxyError, worker_identity
+from kube_proxy.http.process import FilesRefused, HaproxyProcess, ProxyError, worker_identity
 from kube_proxy.http.tables import text
 from kube_proxy.views import EndpointSlice
 from kubeclient.agreements.routes import (
@@ -354,6 +354,25 @@ async def test_documents_that_haproxy_cannot_have_keep_no_other_away(outside: Ou
     outside.publish(Site("foo.com", (to("web"),)), name="x.key")
     await outside.proxy.sync()
     await outside.until("foo.com", "web")
+
+
+async def test_no_document_is_blamed_while_haproxy_refuses_all_files(
+    outside: Outside, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """As when the host is short of memory, or its libraries are being upgraded."""
+
+    async def refuse(process: HaproxyProcess) -> None:
+        raise FilesRefused("haproxy refuses its files")
+
+    outside.serve("web", "web")
+    outside.publish(WEB)
+    with monkeypatch.context() as patch:
+        patch.setattr(HaproxyProcess, "check", refuse)
+        with pytest.raises(FilesRefused):
+            await outside.proxy.sync()
+    await outside.proxy.sync()
+    assert outside.runs()
+    assert await outside.who("foo.com") == "web"
 
 
 async def test_a_port_that_another_program_uses_keeps_no_other_away(outside: Outside) -> None:

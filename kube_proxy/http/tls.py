@@ -63,7 +63,9 @@ class CheckedTls:
             address, _, port = endpoints[next(turns) % len(endpoints)].rpartition(":")
             try:
                 async with asyncio.timeout(CONNECT_SECONDS):
-                    far = await asyncio.open_connection(address, port, ssl=context, server_hostname=tls.host)
+                    far = await asyncio.open_connection(
+                        address.strip("[]"), port, ssl=context, server_hostname=tls.host
+                    )
                 if is_one_of(tls.names, far[1].get_extra_info("peercert").get("subjectAltName", ())):
                     return await splice(near, far)
                 far[1].close()

@@ -137,11 +137,12 @@ class Outside:
                 self.servers[name] = Server(name)
             self.endpoint(service, self.servers[name].port, number)
 
-    def endpoint(self, service: str, port: int, number: int = 0) -> None:
+    def endpoint(self, service: str, port: int, number: int = 0, address: str = "127.0.0.1") -> None:
         labels = {"kubernetes.io/service-name": service}
         piece = {
             "metadata": {"name": f"{service}-{number}", "namespace": "x", "labels": labels},
-            "endpoints": [{"addresses": ["127.0.0.1"], "conditions": {"ready": True}}],
+            "addressType": "IPv6" if ":" in address else "IPv4",
+            "endpoints": [{"addresses": [address], "conditions": {"ready": True}}],
             "ports": [{"name": "", "port": port, "protocol": "TCP"}],
         }
         self.apply(self.informers.of(SLICES, EndpointSlice), piece)

@@ -14,6 +14,7 @@ from h2.config import H2Configuration
 from h2.connection import H2Connection
 from h2.events import RequestReceived
 
+from component_base.hosts import has_address
 from component_base.pki import CertificateAuthority, Usage
 from kube_proxy.http.tables import PATHS, tables
 from kube_proxy.http.tls import is_one_of
@@ -259,3 +260,15 @@ def test_a_certificate_needs_one_of_the_names() -> None:
         assert is_one_of(["other.org", name], found)
     for name in ("one.org", "b.a.one.org", "a.two.org", "spiffe://one.org/own", "spiffe://two.org"):
         assert not is_one_of([name], found)
+
+
+@pytest.mark.skipif(not has_address("::1"), reason="this host has no IPv6")
+async def test_an_application_with_several_names_may_have_an_ipv6_address(outside: Outside) -> None:
+    context = identity(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem("inner.org"))
+    tls = BackendTls("inner.org", AUTHORITY.certificate_pem.decode(), names=("other.org", "inner.org"))
+    async with await asyncio.start_server(echo, "::1", 0, ssl=context) as server:
+        outside.endpoint("own", server.sockets[0].getsockname()[1], address="::1")
+        sites = (Site("", (to(RouteBackend("x", "own", protocol="tcp", tls=tls)),)),)
+        outside.listen(listener(outside, "", protocol="tcp", sites=sites))
+        await outside.proxy.sync()
+        assert await ask(outside, "any.org", text=b"hello") == ("any.org", "ech")

@@ -105,6 +105,8 @@ class Connections:
         if head.count("\n") != len(lines):
             raise ValueError(f"a header of {method} {target} contains a line break")
         request = b"%b\r\n%b" % (head.encode("latin-1"), content or b"")
+        while self._idle and not self._idle[-1].reusable:  # it is being closed, which takes a while with TLS
+            self._idle.pop()
         connection = self._idle.pop() if self._idle else await self._connect()
         if self._closed:  # Meanwhile this server was left. Nothing was sent, so the request may go to the next one.
             connection.close()

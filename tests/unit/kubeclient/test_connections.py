@@ -139,6 +139,17 @@ async def test_a_connection_that_the_server_closed_is_not_used_again() -> None:
     assert server.connections == 3
 
 
+async def test_a_connection_that_is_being_closed_is_not_used_again() -> None:
+    """With TLS, closing one that was idle for too long lasts until the server has answered."""
+    async with reached(saying(OK)) as (server, url):
+        client = Connections(url, None)
+        await ask(client)
+        client._idle[0].close()
+        assert await ask(client) == (200, b"ok")
+        await client.close()
+    assert server.connections == 2
+
+
 async def test_a_half_closed_connection_is_given_up_at_once() -> None:
     """The server says nothing more, although it would still read: it is about to stop."""
 

@@ -3,14 +3,12 @@
 The proxy watches all EndpointSlices anyway; that of Service default/kubernetes lists the running apiservers.
 """
 
-import logging
 from pathlib import Path
 
 from component_base.hosts import authority
 from component_base.pki import write_file
 from kube_proxy.views import EndpointSlice
 
-log = logging.getLogger(__name__)
 NAMESPACE, NAME = "default", "kubernetes"
 
 
@@ -22,7 +20,7 @@ def urls(found: EndpointSlice) -> list[str]:
 
 
 class ApiServersFile:
-    """A handler of the informer for EndpointSlices."""
+    """A handler of the informer for EndpointSlices. Raises OSError, so that the informer calls it again later."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -34,8 +32,5 @@ class ApiServersFile:
         found = urls(new)
         if not found or found == self._written:
             return  # An empty list would help nobody: keep the last one.
-        try:
-            write_file(self._path, "".join(f"{url}\n" for url in found).encode(), 0o644)
-            self._written = found
-        except OSError as error:
-            log.warning("cannot write %s: %s", self._path, error)
+        write_file(self._path, "".join(f"{url}\n" for url in found).encode(), 0o644)
+        self._written = found

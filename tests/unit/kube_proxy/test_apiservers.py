@@ -4,9 +4,17 @@ from __future__ import annotations
 
 from pathlib import Path
 
+import msgspec
+import pytest
+
 from kube_proxy.apiservers import ApiServersFile
 from kube_proxy.views import EndpointSlice, SliceEndpoint, SliceMeta
+from kubeclient.informer import FIRST_DELAY, Informer
+from kubeclient.rest import WatchEvent
 from kubeclient.views import SlicePort
+from tests.manual_clock import ManualClock
+from tests.unit.kubeclient.memory_api import MemoryApi
+from tests.unit.kubelet.turns import settled
 
 
 def listing(*addresses: str, name: str = "kubernetes", namespace: str = "default") -> EndpointSlice:
@@ -35,4 +43,19 @@ def test_the_last_list_stays_when_no_master_is_left(tmp_path: Path) -> None:
     note(None, listing("10.0.0.1"))
     note(None, listing())
     note(listing("10.0.0.1"), None)
+    assert path.read_text() == "https://10.0.0.1:6443\n"
+
+
+@pytest.mark.odd_objects
+async def test_a_list_that_could_not_be_written_is_written_later(tmp_path: Path) -> None:
+    """The masters may not change again before the one that this node knows has failed."""
+    path, clock = tmp_path / "apiservers", ManualClock()
+    slices = Informer(MemoryApi().client(), "/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice, clock)
+    slices.add_handler(ApiServersFile(path))
+    path.mkdir()
+    slices.apply(WatchEvent("ADDED", msgspec.json.encode(listing("10.0.0.1"))))
+    await settled()
+    path.rmdir()
+    clock.advance(FIRST_DELAY)
+    await settled()
     assert path.read_text() == "https://10.0.0.1:6443\n"

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
+from component_base.tasks import first_of
 from kubeclient.events import EventRecorder
 from kubeclient.informer import Informer, Informers
 from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, Replace, collection_and_key
@@ -41,13 +42,13 @@ class Executor:
         if not waits:
             return
 
-        everything = asyncio.gather(*(informer.wait_for(seen) for informer, seen in waits))
-        patience = asyncio.ensure_future(self._clock.sleep(PATIENCE))
-        await asyncio.wait((everything, patience), return_when=asyncio.FIRST_COMPLETED)
-        if not everything.done():
-            log.warning("the caches of %s do not show what was written for %s", [i.path for i, _ in waits], key)
-            everything.cancel()
-        patience.cancel()
+        async def all_seen() -> None:
+            for informer, seen in waits:
+                await informer.wait_for(seen)
+
+        await first_of(all_seen(), self._clock.sleep(PATIENCE))
+        if behind := [informer.path for informer, seen in waits if not seen()]:
+            log.warning("the caches of %s do not show what was written for %s", behind, key)
 
     async def execute(self, key: Hashable, plan: Plan) -> None:
         """Raises the first StatusError; if it is about an object in `plan.apart`, only after the others were tried.

@@ -1,4 +1,5 @@
 import asyncio
+import gc
 import weakref
 from collections.abc import Callable
 
@@ -7,7 +8,7 @@ import pytest
 
 from apimachinery.errors import StatusError, already_exists, service_unavailable
 from kubeclient.events import EventRecorder
-from kubeclient.executor import Executor
+from kubeclient.executor import PATIENCE, Executor
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Announce, Create, Delete, Patch, Plan, collection_and_key
 from kubeclient.rest import WatchEvent
@@ -219,6 +220,24 @@ async def test_a_deletion_is_seen_where_another_object_has_the_name_already() ->
     await settle()
     assert waits.done()
     task.cancel()
+
+
+async def test_a_wait_for_the_caches_that_is_given_up_leaves_no_traceback(caplog: pytest.LogCaptureFixture) -> None:
+    gc.collect()  # what other tests have left
+    caplog.clear()
+    api, clock = MemoryApi(), ManualClock()
+    client = api.client()
+    informers = Informers(client, clock)
+    informers.of("/api/v1/pods", Pod)
+    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    await executor.execute("k", Plan([[Create(PODS, {"metadata": {"name": "a"}})]]))
+    waits = asyncio.ensure_future(executor.caught_up("k"))
+    await settle()
+    clock.advance(PATIENCE)
+    await waits
+    await settle()
+    gc.collect()
+    assert [record.levelname for record in caplog.records] == ["WARNING"]
 
 
 async def test_keys_that_never_come_again_are_forgotten() -> None:

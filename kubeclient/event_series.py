@@ -63,7 +63,7 @@ class SeriesRecorder(events.EventRecorder):
 
     @staticmethod
     def _change(body: Obj) -> Obj:
-        return {"series": body["series"]}
+        return {"series": body["series"]} if "series" in body else {}  # the first event has none
 
     async def _forget(self) -> None:
         while True:

@@ -1,6 +1,9 @@
 import asyncio
 
+import pytest
+
 from apimachinery import names
+from kubeclient.event_series import SeriesRecorder
 from kubeclient.events import BURST, COMBINED, SIMILAR_LIMIT, Correlator, EventRecorder
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
@@ -121,5 +124,19 @@ async def test_an_event_whose_first_answer_was_lost_is_still_counted() -> None:
         await asyncio.sleep(0)
     (stored,) = api.objects.values()
     assert stored["count"] == 3
+    task.cancel()
+    await asyncio.gather(task, return_exceptions=True)
+
+
+async def test_a_lost_answer_to_the_first_event_of_a_series_is_no_error(caplog: pytest.LogCaptureFixture) -> None:
+    api = MemoryApi()
+    name = f"web.{int(1000.0 * 1e9):x}"
+    api.put(f"/api/v1/namespaces/x/events/{name}", {"metadata": {"name": name}})
+    recorder = SeriesRecorder(api.client(), "scheduler", ManualClock(1000.0))
+    task = asyncio.ensure_future(recorder.run())
+    recorder.event(POD, "Normal", "Scheduled", "it has a node")
+    for _ in range(50):
+        await asyncio.sleep(0)
+    assert not caplog.records
     task.cancel()
     await asyncio.gather(task, return_exceptions=True)

@@ -48,9 +48,8 @@ def respond(query: dns.message.Message, zone: Zone, rotation: int) -> dns.messag
         return None
     if not answer.records and not zone.is_complete:
         return empty_response(query, dns.rcode.SERVFAIL)
-    response = empty_response(
-        query, dns.rcode.NXDOMAIN if answer.verdict is ZoneOutcome.NXDOMAIN else dns.rcode.NOERROR
-    )
+    code = dns.rcode.NXDOMAIN if answer.verdict is ZoneOutcome.NXDOMAIN else dns.rcode.NOERROR
+    response = empty_response(query, code)
     response.flags |= dns.flags.AA
     turn = rotation % len(answer.records) if answer.records else 0
     add(response.answer, answer.records[turn:] + answer.records[:turn])

@@ -41,12 +41,8 @@ class Executor:
         waits = [(informer, seen) for informer, seen in self._unseen.pop(key, ()) if not seen()]
         if not waits:
             return
-
-        async def all_seen() -> None:
-            for informer, seen in waits:
-                await informer.wait_for(seen)
-
-        await first_of(all_seen(), self._clock.sleep(PATIENCE))
+        everything = asyncio.gather(*(informer.wait_for(seen) for informer, seen in waits))
+        await first_of(everything, self._clock.sleep(PATIENCE))
         if behind := [informer.path for informer, seen in waits if not seen()]:
             log.warning("the caches of %s do not show what was written for %s", behind, key)
 

@@ -154,33 +154,28 @@ class LeaderElector:
         duration = float(spec.get("leaseDurationSeconds") or self._timing.lease)
         if holder not in ("", self._identity) and self._clock.monotonic() < self._seen_at + duration:
             return False
-        now = timestamps.format_micro(self._clock.now())
-        taken = holder != self._identity
         timing = self._timing.times(4) if self._is_alone() else self._timing
-        new = {
+        self._observe(await self._client.replace(self._path, {**self._seen, "spec": self._renewed(spec, timing)}))
+        self._present = timing
+        return True
+
+    def _renewed(self, spec: dict[str, Any], timing: Timing) -> dict[str, Any]:
+        now = timestamps.format_micro(self._clock.now())
+        taken = spec.get("holderIdentity") != self._identity
+        return {
             "holderIdentity": self._identity,
             "leaseDurationSeconds": int(timing.lease),
             "acquireTime": now if taken else spec.get("acquireTime", now),
             "renewTime": now,
             "leaseTransitions": int(spec.get("leaseTransitions") or 0) + (1 if taken else 0),
         }
-        self._observe(await self._client.replace(self._path, {**self._seen, "spec": new}))
-        self._present = timing
-        return True
 
     async def _create(self) -> bool:
-        now = timestamps.format_micro(self._clock.now())
         lease = {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
             "metadata": {"name": self._name, "namespace": self._namespace},
-            "spec": {
-                "holderIdentity": self._identity,
-                "leaseDurationSeconds": int(self._timing.lease),
-                "acquireTime": now,
-                "renewTime": now,
-                "leaseTransitions": 0,
-            },
+            "spec": self._renewed({"holderIdentity": self._identity}, self._timing),
         }
         try:
             self._observe(await self._client.create(self._collection, lease))

@@ -220,10 +220,8 @@ class RestClient:
         where = target(path, _pairs(params))
         reply = await self._send(method, where, headers or {}, content, self.request_seconds)
         try:
-            body = await reply.body()
-            if reply.status >= 400:
-                raise refusal(reply.status, body)
-            return RestResponse(reply.status, body, reply.header("warning"))
+            await _accepted(reply)
+            return RestResponse(reply.status, await reply.body(), reply.header("warning"))
         finally:
             await reply.close()
 

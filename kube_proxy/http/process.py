@@ -47,6 +47,7 @@ class PortsTaken(ProxyError):
 class HaproxyProcess:
     def __init__(self, folder: Path) -> None:
         self.folder = folder
+        self._pid_file = folder / HTTP_PROXY_PID
         self._child: subprocess.Popen[bytes] | None = None  # to be reaped
 
     @property
@@ -57,10 +58,6 @@ class HaproxyProcess:
         except (OSError, ValueError):
             return 0
         return int(pid) if birth(int(pid)) == began else 0
-
-    @property
-    def _pid_file(self) -> Path:
-        return self.folder / HTTP_PROXY_PID
 
     def write(self, texts: Mapping[str, str]) -> None:
         """Replaces these files. Only this user can read them, since some are private keys."""

@@ -60,18 +60,16 @@ class CheckedTls:
         self, backend: RouteBackend, tls: BackendTls, context: ssl.SSLContext, turns: count[int], *near: Any
     ) -> None:
         if endpoints := self._endpoints(backend):
-            address, _, port = endpoints[next(turns) % len(endpoints)].rpartition(":")
+            host, _, port = endpoints[next(turns) % len(endpoints)].rpartition(":")
             try:
                 async with asyncio.timeout(CONNECT_SECONDS):
-                    far = await asyncio.open_connection(
-                        address.strip("[]"), port, ssl=context, server_hostname=tls.host
-                    )
+                    far = await asyncio.open_connection(host.strip("[]"), port, ssl=context, server_hostname=tls.host)
                 if is_one_of(tls.names, far[1].get_extra_info("peercert").get("subjectAltName", ())):
                     return await splice(near, far)
                 far[1].close()
-                log.debug("the certificate of %s:%s has none of the names %s", address, port, ", ".join(tls.names))
+                log.debug("the certificate of %s:%s has none of the names %s", host, port, ", ".join(tls.names))
             except OSError as error:
-                log.debug("%s:%s gets no request: %r", address, port, error)
+                log.debug("%s:%s gets no request: %r", host, port, error)
         near[1].close()
 
 

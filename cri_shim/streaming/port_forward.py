@@ -54,11 +54,12 @@ async def _forward_pair(data: SpdyStream, error: SpdyStream, connect: Connect) -
         reader, writer = await connect(int(data.headers.get("port", "")))
     except (OSError, ValueError) as failure:
         await error.write(f"error forwarding port {data.headers.get('port', '')}: {failure}".encode())
-        await error.finish()
-        await data.finish()
     else:
         await _copy(data, error, reader, writer)
-    while await data.read():  # input that nobody takes would stop the session, and so the client's other connections
+    await data.finish()
+    await error.finish()
+    # Input that nobody takes would stop the whole session, and a stream counts as open until its end was read.
+    while await data.read() or await error.read():
         pass
 
 
@@ -66,16 +67,12 @@ async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, write
     """Returns when the pod has closed the connection."""
 
     async def upstream() -> None:
-        try:
+        with contextlib.suppress(ConnectionError, RuntimeError):
             while chunk := await data.read():
-                writer.write(chunk)
-                await writer.drain()
-            if writer.can_write_eof():
-                writer.write_eof()
-        except (ConnectionError, RuntimeError):
-            return
+                await write(writer, chunk)
+            writer.write_eof()
 
-    try:
+    with contextlib.closing(writer):
         async with task_group() as group:
             sending = group.create_task(upstream())
             try:
@@ -83,11 +80,7 @@ async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, write
                     await data.write(chunk)
             except ConnectionError as failure:
                 await error.write(str(failure).encode())
-            await data.finish()
             sending.cancel()
-    finally:
-        writer.close()
-        await error.finish()
 
 
 async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], connect: Connect) -> None:

@@ -221,6 +221,28 @@ async def test_an_upload_that_the_pod_does_not_take_leaves_the_other_connections
     reading.cancel()
 
 
+async def test_a_port_forward_serves_more_connections_than_may_be_open_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def connect(_: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        ours, pods = socket.socketpair()
+        with pods:
+            pods.send(b"hello")
+        return await asyncio.open_connection(sock=ours)
+
+    monkeypatch.setattr("cri_shim.streaming.spdy.MAX_STREAMS", 10)
+    client, server = sessions()
+    serving, reading = asyncio.create_task(serve_spdy(server, connect)), asyncio.create_task(client.run())
+    async with asyncio.timeout(10):
+        for number in map(str, range(30)):
+            error = await client.open({"streamtype": "error", "port": "1", "requestid": number})
+            await error.finish()  # as kubectl does
+            data = await client.open({"streamtype": "data", "port": "1", "requestid": number})
+            assert [await data.read(), await data.read(), await error.read()] == [b"hello", b"", b""], number
+            await data.finish()
+        await client.close()
+        await serving
+    reading.cancel()
+
+
 def test_how_a_command_ended_for_each_version() -> None:
     assert json.loads(status_bytes(0, None, "v4.channel.k8s.io"))["status"] == "Success"
     failed = json.loads(status_bytes(3, None, "v5.channel.k8s.io"))

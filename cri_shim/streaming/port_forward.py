@@ -11,6 +11,7 @@ import struct
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Sequence
 
+from component_base.tasks import first_of
 from cri_shim.groups import task_group
 from cri_shim.streaming.pipes import READ_SIZE, WebSocketPipe, write
 from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
@@ -55,7 +56,7 @@ async def _forward_pair(data: SpdyStream, error: SpdyStream, connect: Connect) -
     except (OSError, ValueError) as failure:
         await error.write(f"error forwarding port {data.headers.get('port', '')}: {failure}".encode())
     else:
-        await _copy(data, error, reader, writer)
+        await first_of(_copy(data, error, reader, writer), data.was_reset.wait())
     await data.finish()
     await error.finish()
     # Input that nobody takes would stop the whole session, and a stream counts as open until its end was read.

@@ -15,8 +15,9 @@ class SpdyStream:
         self._session, self.stream_id = session, stream_id
         self.headers = dict(headers)
         self.incoming: asyncio.Queue[bytes] = asyncio.Queue(64)
-        self._ended = False
-        self._finished = False
+        #: Set when the peer wants nothing more in either direction.
+        self.was_reset = asyncio.Event()
+        self._ended = self._finished = False
 
     async def read(self) -> bytes:
         """The next bytes; empty when the peer has finished."""
@@ -119,6 +120,7 @@ class SpdySession:
                         await found.incoming.put(b"")
             case StreamReset(stream_id, _):
                 if found := self._streams.get(stream_id):
+                    found.was_reset.set()
                     put_newest(found.incoming, b"")
 
 

@@ -243,6 +243,25 @@ async def test_a_port_forward_serves_more_connections_than_may_be_open_at_once(m
     reading.cancel()
 
 
+async def test_a_forwarded_connection_that_its_client_resets_is_closed_in_the_pod() -> None:
+    """Otherwise a download that was broken off goes on to its end. After an error, kubectl would end altogether."""
+    ours, pods = socket.socketpair()
+    client, server = sessions()
+    serving = asyncio.create_task(serve_spdy(server, lambda _: asyncio.open_connection(sock=ours)))
+    reading = asyncio.create_task(client.run())
+    async with asyncio.timeout(10):
+        error, data = [await client.open({"streamtype": kind, "port": "1"}) for kind in ("error", "data")]
+        pods.send(b"the first of many")
+        assert await data.read()
+        await data.reset()
+        assert await error.read() == b""
+        await until(lambda: ours.fileno() < 0)
+        await client.close()
+        await serving
+    reading.cancel()
+    pods.close()
+
+
 def test_how_a_command_ended_for_each_version() -> None:
     assert json.loads(status_bytes(0, None, "v4.channel.k8s.io"))["status"] == "Success"
     failed = json.loads(status_bytes(3, None, "v5.channel.k8s.io"))

@@ -2,6 +2,7 @@
 
 import logging
 import os
+import re
 import struct
 import time
 from collections.abc import Iterator
@@ -15,6 +16,7 @@ logger = logging.getLogger(__name__)
 LONGEST_ENTRY = 17 << 10
 
 MAX_LINE = 16 << 10
+_ENTRY = re.compile(rb"^\S+ (stdout|stderr) ([FP]) (.*)\n", re.MULTILINE)
 
 
 def timestamp(nanoseconds: int) -> bytes:
@@ -24,9 +26,8 @@ def timestamp(nanoseconds: int) -> bytes:
 
 
 def entries(lines: bytes) -> Iterator[tuple[str, bytes]]:
-    """The stream and the output of each line of a log."""
-    for line in lines.split(b"\n")[:-1]:
-        _, name, kind, text = line.split(b" ", 3)
+    """The stream and the output of each whole line. If somebody has emptied the log, old positions are within lines."""
+    for name, kind, text in _ENTRY.findall(lines):
         yield name.decode(), text + b"\n" * (kind == b"F")
 
 
@@ -60,11 +61,8 @@ class LogFramer:
 
     def end(self, now_ns: int) -> bytes:
         """The unfinished line, if the stream ends without a newline."""
-        if not self.pending:
-            return b""
-        line = timestamp(now_ns) + b" " + self._stream + b" P " + self.pending + b"\n"
-        self.pending = b""
-        return line
+        rest, self.pending = self.pending, b""
+        return log_line(self._stream.decode(), now_ns, rest) if rest else b""
 
     def _cut(self, line: bytes, head: bytes, output: list[bytes]) -> bytes:
         while len(line) > MAX_LINE:

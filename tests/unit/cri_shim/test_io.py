@@ -262,6 +262,22 @@ async def test_what_was_said_before_a_killed_reader_is_written_by_the_next(tmp_p
     assert texts(log) == ["stdout F tick"] * 4 + ["stdout P to"]
 
 
+async def test_a_log_that_somebody_has_emptied_is_followed_again(io: ContainerIO, tmp_path: Path) -> None:
+    """A silent stream remembers a length of the log, which is then in the middle of a line."""
+    log, writers = tmp_path / "logs" / "c.log", Writers(io)
+    os.write(writers.stderr, b"begun\n")
+    await until(lambda: bool(texts(log)))
+    os.truncate(log, 0)
+    os.write(writers.stdout, b"something-longer\n")
+    await until(lambda: bool(texts(log)))
+    io.close()
+    io.prepare()
+    io.resume()
+    os.write(writers.stderr, b"again\n")
+    writers.close()
+    await until(lambda: texts(log) == ["stdout F something-longer", "stderr F again"])
+
+
 async def test_a_full_fifo_makes_the_writer_wait(tmp_path: Path) -> None:
     path = str(tmp_path / "fifo")
     make_fifo(path)

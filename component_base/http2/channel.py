@@ -57,12 +57,14 @@ _RESETS: Final = {REFUSED_STREAM: Code.UNAVAILABLE, CANCEL: Code.CANCELLED, ENHA
 class _Call(Http2Stream):
     """A running call. `status` is set when it has ended: the code and the peer's message."""
 
-    __slots__ = ("over", "status")
+    __slots__ = ("failure", "over", "status")
 
     def __init__(self, stream_id: int, window: int, over: asyncio.Future[None]) -> None:
         super().__init__(stream_id, window)
         self.over = over
         self.status: tuple[Code, str] | None = None
+        #: What the iterator of its requests has raised.
+        self.failure: Exception | None = None
 
     def finish(self, code: Code, message: str) -> None:
         if self.status is None:
@@ -223,13 +225,13 @@ class _StreamedCall:
         self._limit = limit
 
     async def next(self) -> Any:
-        """None after the last. Raises RpcError."""
+        """None after the last. Raises RpcError, or the error of the requests."""
         call = self._call
         while not call.messages:
             if call.status is None:
                 await call.wait()
             elif call.status[0] is not Code.OK:
-                raise RpcError(*call.status)
+                raise call.failure or RpcError(*call.status)
             else:
                 return None
         message = call.messages.popleft()
@@ -461,7 +463,7 @@ class Http2Channel:
 
 
 async def _send(connection: _ClientConnection, call: _Call, requests: AsyncIterator[Any]) -> None:
-    """If the iterator raises, the call is cancelled; the task that runs this logs the error."""
+    """If the iterator raises, the call is cancelled; the reader of the responses gets the error."""
     try:
         async for request in requests:
             if call.ended:
@@ -471,10 +473,10 @@ async def _send(connection: _ClientConnection, call: _Call, requests: AsyncItera
                 await connection.drained(call)
         if not call.ended:
             connection.send_after(call, frame(DATA, END_STREAM, call.id))
-    except Exception:
+    except Exception as error:  # noqa: BLE001 - it is raised to the caller
+        call.failure = error
         connection.reset(call, CANCEL)
         call.finish(Code.CANCELLED, "the requests ended by an error")
-        raise
 
 
 def _extra(timeout: float | None, metadata: Mapping[str, str] | None) -> bytes:

@@ -234,6 +234,20 @@ async def test_a_stream_of_requests_with_one_response(ends: Ends) -> None:
     assert ends.handler.received == 9_000_000
 
 
+async def test_the_caller_gets_the_error_of_its_own_requests(caplog: pytest.LogCaptureFixture) -> None:
+    """A pull passes a registry's bytes on to containerd, and has to know why they broke off."""
+
+    async def parts() -> AsyncIterator[peer_pb2.SnapshotPart]:
+        yield peer_pb2.SnapshotPart(chunk=b"some")
+        raise ConnectionResetError("the source has gone")
+
+    async with meeting(Http2Host, Http2Channel) as ends:
+        with pytest.raises(ConnectionResetError, match="the source has gone"):
+            await ends.channel.unary(PEER, "InstallSnapshot", parts(), timeout=30)
+        assert await ends.put(b"k", b"still") == b"still"
+    assert not caplog.records
+
+
 async def test_closing_a_stream_cancels_the_handler(ends: Ends) -> None:
     async with aclosing(ends.keep_alive(1, then=asyncio.Event().wait())) as answers:
         assert (await anext(answers)).ID == 1

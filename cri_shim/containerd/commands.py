@@ -39,8 +39,8 @@ class ContainerdCommands:
         )
         process = await self._process(container_id, command, tty)
         await asyncio.to_thread(streams.make)
-        sinks = ((streams.stdout, channels.stdout), (streams.stderr, channels.stderr))
-        readers = [(FifoReader(path), sink or discard) for path, sink in sinks if path]
+        outputs = (("stdout", streams.stdout), ("stderr", streams.stderr))
+        readers = [(FifoReader(path), partial(channels.say, name)) for name, path in outputs if path]
         try:
             await containerd.exec(streams, process)
             async with task_group() as group:
@@ -55,9 +55,7 @@ class ContainerdCommands:
                     feeders.append(group.create_task(channels.pass_resizes(resize)))
                     feeders.append(group.create_task(channels.pass_hang_up(kill)))
                 answer = await containerd.wait(container_id, exec_id)
-                # A background process may keep the output open, so reading stops after a while.
-                if pumps:
-                    await asyncio.wait(pumps, timeout=DRAIN_SECONDS)
+                await channels.wait_said(pumps, DRAIN_SECONDS)
                 for task in (*pumps, *feeders):
                     task.cancel()
             return answer.exit_status
@@ -175,5 +173,4 @@ async def _pump(reader: FifoReader, sink: Sink) -> None:
 
 async def _copy_output(subscriber: Subscriber, channels: CommandChannels) -> None:
     while (item := await subscriber.queue.get()) is not None:
-        name, data = item
-        await ((channels.stdout if name == "stdout" else channels.stderr) or discard)(data)
+        await channels.say(*item)

@@ -13,7 +13,7 @@ from cri_shim.backend import CommandBackend
 from cri_shim.core import Core
 from cri_shim.records import ContainerRecord
 from cri_shim.stdio.log_file import LogFile
-from cri_shim.streaming.channels import CommandChannels, discard
+from cri_shim.streaming.channels import CommandChannels
 from cri_shim.streaming.server import Ticket
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -75,7 +75,7 @@ class Processes:
                 await channels.settle()
             if record.state == cri.CONTAINER_EXITED and is_welcome:
                 for name, text in await asyncio.to_thread(_said_after, record, max(ticket.heard, 0)):
-                    await ((channels.stdout if name == "stdout" else channels.stderr) or discard)(text)
+                    await channels.say(name, text)
             else:
                 await self._backend.attach(self.running_container(record.id), channels, ticket.heard)
         except RpcError as error:

@@ -55,6 +55,7 @@ class DockerCommands:
                 if tty:
                     feeders.append(group.create_task(channels.pass_hang_up(partial(self._kill, exec_id))))
                 code = await self._ended(record, exec_id, copying)
+                await channels.wait_said([copying], DRAIN_SECONDS)
                 for task in (copying, *feeders):
                     task.cancel()
         except BaseException:
@@ -69,7 +70,7 @@ class DockerCommands:
         return code
 
     async def _ended(self, record: ContainerRecord, exec_id: str, copying: asyncio.Task[None]) -> int | None:
-        """Waits for the end of the process, and for its output. Returns the exit code, None if it never started."""
+        """Waits for the end of the process. Returns the exit code, None if it never started."""
         delay = FIRST_LOOK_SECONDS
         while True:
             await asyncio.wait([copying], timeout=DRAIN_SECONDS)
@@ -132,8 +133,7 @@ class CommandOutput:
     """Brings output to its sinks. `known`: how many bytes of each stream the client has already, and does not get."""
 
     def __init__(self, channels: CommandChannels, tty: bool, known: Mapping[str, int] | None = None) -> None:
-        self._sinks = {"stdout": channels.stdout, "stderr": channels.stderr}
-        self._known = dict(known or {})
+        self._channels, self._known = channels, dict(known or {})
         self._frames = None if tty else Frames()
         #: Docker's reason if the process could not start.
         self.refusal = b""
@@ -149,8 +149,8 @@ class CommandOutput:
                 old = min(self._known.get(name, 0), len(piece))
                 if old:
                     self._known[name] -= old
-                if (sink := self._sinks[name]) is not None and old < len(piece):
-                    await sink(piece[old:])
+                if old < len(piece):
+                    await self._channels.say(name, piece[old:])
 
 
 async def _feed_stdin(writer: asyncio.StreamWriter, channels: CommandChannels) -> None:

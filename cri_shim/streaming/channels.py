@@ -9,7 +9,7 @@ import asyncio
 import contextlib
 import json
 import signal
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
@@ -64,6 +64,21 @@ class CommandChannels:
     tasks: list[Coroutine[Any, Any, None]] = field(default_factory=list)
     #: Set by the client's first message, if the protocol has no other sign that its streams are ready.
     spoken: asyncio.Event | None = None
+    _sending: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    async def say(self, stream: str, data: bytes) -> None:
+        async with self._sending:
+            await ((self.stdout if stream == "stdout" else self.stderr) or discard)(data)
+
+    async def wait_said(self, copying: Collection[asyncio.Task[None]], seconds: float) -> None:
+        """Waits for the tasks that `say` the rest of an ended process's output. A background process may keep that
+        open, so they get only `seconds`; but the time that a slow client takes does not count.
+        """
+        for _ in range(100):
+            if not (await asyncio.wait(copying, timeout=seconds / 100))[1]:
+                return
+            async with self._sending:
+                pass
 
     async def settle(self) -> None:
         """Waits until the client listens. Up to 1.33, kubectl drops what arrives right behind a WebSocket handshake."""

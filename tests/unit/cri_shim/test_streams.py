@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import socket
 import struct
 import zlib
@@ -11,6 +12,7 @@ from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 import uvloop
@@ -19,12 +21,15 @@ from hypothesis import strategies as st
 from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
+from component_base.rng import system_rng
 from component_base.rpc import Code, RpcError
 from cri_shim.containerd.commands import ContainerdCommands
 from cri_shim.containers.processes import Collected, Processes
-from cri_shim.core import BACKLOG, EventFeed
+from cri_shim.core import BACKLOG, EventFeed, Store
+from cri_shim.docker.commands import DockerCommands
 from cri_shim.groups import task_group
 from cri_shim.records import ContainerRecord
+from cri_shim.stdio.fifos import ExecStreams
 from cri_shim.stdio.log_file import log_line
 from cri_shim.streaming.channels import (
     STDOUT,
@@ -530,3 +535,49 @@ async def test_a_container_may_end_before_its_input() -> None:
     io: Any = SimpleNamespace(close_stdin=lambda: None)
     config = cri.ContainerConfig(stdin=True, stdin_once=True)
     await ContainerdCommands(ended, ended)._attach_stdin("c", io, config, CommandChannels(stdin=at_its_end))
+
+
+def commands_on(backend: str, folder: Path, said: bytes, *, stays_open: bool) -> ContainerdCommands | DockerCommands:
+    """Each command says this and ends at once."""
+    runtime, reader = AsyncMock(), asyncio.StreamReader()
+    settings = SimpleNamespace(state=str(folder))
+    core: Any = SimpleNamespace(store=Store(runtime), rng=system_rng(), settings=settings, clock=ManualClock())
+    if backend == "docker":
+        reader.feed_data(said)
+        if not stays_open:
+            reader.feed_eof()
+        runtime.call.return_value = {"Id": "e", "Running": False, "ExitCode": 0}
+        runtime.connect.return_value = reader, SimpleNamespace(close=lambda: None)
+        return DockerCommands(core, runtime)
+
+    def run(streams: ExecStreams, _: object) -> None:
+        output = os.open(streams.stdout, os.O_RDWR | os.O_NONBLOCK)
+        assert os.write(output, said) == len(said)
+        if stays_open:
+            runtime.delete_process.side_effect = lambda *_: os.close(output)
+        else:
+            os.close(output)
+
+    runtime.spec.return_value, runtime.wait.return_value = {"process": {}}, SimpleNamespace(exit_status=0)
+    runtime.exec.side_effect = run
+    return ContainerdCommands(core, runtime)
+
+
+@pytest.mark.parametrize("stays_open", [False, True])
+@pytest.mark.parametrize("backend", ["containerd", "docker"])
+async def test_a_slow_client_gets_all_output_of_a_command_that_has_ended(
+    backend: str, stays_open: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only a background process that keeps the output open is not waited for."""
+    monkeypatch.setattr(f"cri_shim.{backend}.commands.DRAIN_SECONDS", 0.001)
+    heard = bytearray()
+
+    async def slowly(data: bytes) -> None:
+        await asyncio.sleep(0.05)
+        heard.extend(data)
+
+    commands = commands_on(backend, tmp_path, bytes(200_000), stays_open=stays_open)
+    record = ContainerRecord(id="c", sandbox_id="s", config=b"")
+    async with asyncio.timeout(10):
+        assert await commands.execute(record, ["cat"], CommandChannels(stdout=slowly), tty=True) == 0
+    assert len(heard) == 200_000

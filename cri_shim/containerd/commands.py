@@ -10,7 +10,7 @@ from weakref import WeakKeyDictionary
 
 from component_base.clock import Clock
 from component_base.rpc import RpcError
-from component_base.tasks import spawn
+from component_base.tasks import spawn, to_the_end
 from cri_shim.containerd_client import Containerd
 from cri_shim.core import Core, Running
 from cri_shim.groups import task_group
@@ -127,11 +127,13 @@ class ContainerdCommands:
             return
         # The container may end before its input. After an error, kubectl would print the log, and so all twice.
         with contextlib.suppress(OSError, RpcError):
-            while data := await channels.stdin():
-                await io.write_stdin(data)
-            if not channels.ends_with_input(config):
-                io.close_stdin()
-                await self._containerd.close_stdin(container_id)
+            try:
+                while data := await channels.stdin():
+                    await io.write_stdin(data)
+            finally:  # also if the client is gone, which cancels this
+                if not channels.ends_with_input(config):
+                    io.close_stdin()
+                    await to_the_end(self._containerd.close_stdin(container_id))
 
 
 async def see_off(containerd: Containerd, clock: Clock, state: str) -> None:

@@ -29,6 +29,7 @@ from cri_shim.core import BACKLOG, EventFeed, Store
 from cri_shim.docker.commands import DockerCommands
 from cri_shim.groups import task_group
 from cri_shim.records import ContainerRecord
+from cri_shim.stdio.container_io import ContainerIO
 from cri_shim.stdio.fifos import ExecStreams
 from cri_shim.stdio.log_file import log_line
 from cri_shim.streaming.channels import (
@@ -581,3 +582,34 @@ async def test_a_slow_client_gets_all_output_of_a_command_that_has_ended(
     async with asyncio.timeout(10):
         assert await commands.execute(record, ["cat"], CommandChannels(stdout=slowly), tty=True) == 0
     assert len(heard) == 200_000
+
+
+def attach_to(folder: Path, containerd: Any, channels: CommandChannels) -> tuple[ContainerIO, asyncio.Task[None]]:
+    """As `kubectl run -i` does."""
+    core: Any = SimpleNamespace(store=Store(containerd))
+    io = core.store.running("c").io = ContainerIO(str(folder), ManualClock(), stdin=True, tty=False, log_path="")
+    io.prepare()
+    io.open()
+    config = cri.ContainerConfig(stdin=True, stdin_once=True).SerializeToString()
+    record = ContainerRecord(id="c", sandbox_id="s", config=config)
+    return io, asyncio.create_task(ContainerdCommands(core, containerd).attach(record, channels))
+
+
+@pytest.mark.parametrize("unread", [0, 1 << 20])
+async def test_the_input_of_a_container_ends_when_its_only_client_is_gone(unread: int, tmp_path: Path) -> None:
+    closed = []
+
+    async def close_stdin(container_id: str) -> None:
+        await asyncio.sleep(0.01)  # containerd drops a call that is cancelled
+        closed.append(container_id)
+
+    typed: asyncio.Queue[bytes] = asyncio.Queue()
+    channels = CommandChannels(stdin=typed.get)
+    io, attach = attach_to(tmp_path, SimpleNamespace(close_stdin=close_stdin), channels)
+    typed.put_nowait(b"x" + bytes(unread))
+    await until(typed.empty)
+    channels.disconnected.set()
+    typed.put_nowait(b"")
+    await attach
+    io.close()
+    assert closed == ["c"]

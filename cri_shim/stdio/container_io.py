@@ -28,15 +28,12 @@ class Subscriber:
     """One attached client's queue; None marks the end."""
 
     def __init__(self) -> None:
-        self.queue: asyncio.Queue[tuple[str, bytes] | None] = asyncio.Queue(BACKLOG)
+        self.queue: asyncio.Queue[tuple[str, bytes] | None] = asyncio.Queue()
         self.dropped = False
 
     def put(self, item: tuple[str, bytes] | None) -> None:
-        if self.queue.full():
-            self.dropped = True
-            self.queue.get_nowait()
-            item = None
-        self.queue.put_nowait(item)
+        self.dropped = item is not None and self.queue.qsize() >= BACKLOG
+        self.queue.put_nowait(None if self.dropped else item)
 
 
 @dataclass(frozen=True, slots=True)

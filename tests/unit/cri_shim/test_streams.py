@@ -613,3 +613,27 @@ async def test_the_input_of_a_container_ends_when_its_only_client_is_gone(unread
     await attach
     io.close()
     assert closed == ["c"]
+
+
+async def test_an_attached_client_that_is_too_slow_gets_no_gap_and_is_told(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cri_shim.stdio.container_io.BACKLOG", 3)
+    heard, reads = bytearray(), asyncio.Event()
+
+    async def late(data: bytes) -> None:
+        await reads.wait()
+        heard.extend(data)
+
+    io, attach = attach_to(tmp_path, None, CommandChannels(stdout=late))
+    await asyncio.sleep(0)
+    output = os.open(io.stdout_path, os.O_RDWR)
+    for number in range(8):
+        quick = io.subscribe()
+        os.write(output, b"%d" % number)
+        await quick.queue.get()
+    reads.set()
+    (failure,) = await asyncio.gather(attach, return_exceptions=True)
+    os.close(output)
+    io.close()
+    assert (bytes(heard), "too slow" in str(failure)) == (b"0123", True)

@@ -126,6 +126,7 @@ class ContainerdEvents:
 
     async def reconcile(self) -> None:
         """Corrects our records by the tasks that exist."""
+        started = {record.id for record in self._core.store.containers.values() if record.started_at}
         core, tasks = self._core, await self._containerd.tasks()
         for sandbox in list(core.store.sandboxes.values()):
             task = tasks.get(sandbox.id)
@@ -139,6 +140,8 @@ class ContainerdEvents:
             if task is not None and task.status == pb.STOPPED:
                 await self._delete_task(sandbox.id)
         for record in list(core.store.containers.values()):
+            if record.started_at and record.id not in started:  # the list may be older than its start
+                tasks = await self._containerd.tasks()
             await self._reconcile_container(record, tasks.get(record.id))
 
     async def _reconcile_container(self, record: ContainerRecord, task: pb.Process | None) -> None:

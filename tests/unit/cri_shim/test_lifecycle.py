@@ -100,6 +100,31 @@ async def test_an_exit_missed_while_its_container_was_being_started_is_found() -
     assert (record.exit_code, running.exited.is_set()) == (4, True)
 
 
+@pytest.mark.parametrize("listed", [{}, {"new": pb.Process(status=pb.CREATED)}])
+async def test_a_container_that_starts_while_others_are_looked_at_goes_on(listed: dict[str, pb.Process]) -> None:
+    """The list of tasks is older than its start."""
+    clock, new = ManualClock(), ContainerRecord(id="new", sandbox_id="s", config=b"")
+    events = events_of(ContainerRecord(id="old", sandbox_id="s", config=b"", started_at=1), clock)
+    events.connected.set()
+    store, containerd = events._core.store, cast(Any, events)._containerd
+    store.containers["new"] = new
+    tasks = {"old": pb.Process(status=pb.STOPPED), **listed}
+
+    async def meanwhile(_: str) -> None:
+        new.started_at, tasks["new"] = 2, pb.Process(status=pb.RUNNING)
+
+    containerd.tasks, containerd.delete_task = lambda: asyncio.sleep(0, dict(tasks)), meanwhile
+    containerd.kill = AsyncMock()
+    for name in store.containers:
+        store.running(name).io = cast(Any, SimpleNamespace(wait_drained=AsyncMock(), close=lambda remove: None))
+    await events.reconcile()
+    await asyncio.sleep(0)
+    clock.advance(2 * LATE_EVENT_SECONDS)
+    for _ in range(5):
+        await asyncio.sleep(0)
+    assert (new.state, containerd.kill.called) == (cri.CONTAINER_RUNNING, False)
+
+
 async def test_at_the_shims_own_start_nobody_is_waited_for() -> None:
     record = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
     await events_of(record, ManualClock()).reconcile()

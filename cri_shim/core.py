@@ -13,6 +13,7 @@ from cri_shim.cni import CniClient
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.records import ContainerRecord, Record, RecordFiles, SandboxRecord
 from cri_shim.settings import ShimSettings
+from cri_shim.streaming.spdy_session import put_newest
 from skiff_pb.cri import runtime_pb2 as cri
 
 BACKLOG = 1000
@@ -34,8 +35,7 @@ class EventFeed:
             if queue.full():
                 # Ends the stream, after which the subscriber lists again; a silent gap would be worse.
                 self._queues.discard(queue)
-                queue.get_nowait()
-                queue.put_nowait(None)
+                put_newest(queue, None)
             else:
                 queue.put_nowait(event)
 
@@ -50,9 +50,7 @@ class EventFeed:
 
     def close(self) -> None:
         for queue in self._queues:
-            if queue.full():
-                queue.get_nowait()
-            queue.put_nowait(None)
+            put_newest(queue, None)
         self._queues.clear()
 
 

@@ -174,8 +174,7 @@ class Http2Connection(asyncio.Protocol):
         self.resume_writing()
         self._blocked.clear()
         for stream in list(self.streams.values()):
-            stream.unsent.clear()
-            stream.sent()
+            self._drop(stream)
             self.on_reset(stream, CANCEL)
         self.streams.clear()
 

@@ -36,7 +36,7 @@ class ImageInfo:
 
     @property
     def user(self) -> str:
-        return str((self.config.get("config") or {}).get("User") or "")
+        return str(self.process.get("User") or "")
 
     @property
     def process(self) -> Mapping[str, Any]:
@@ -92,10 +92,7 @@ def find_image(images: Sequence[ImageInfo], text: str) -> ImageInfo | None:
         return None
     reference = parse_reference(text)
     wanted = {str(reference), f"{reference.name}@{reference.digest}" if reference.digest else reference.tagged}
-    for image in images:
-        if wanted & set(image.names):
-            return image
-    return None
+    return next((image for image in images if wanted & set(image.names)), None)
 
 
 class ImageCatalog:

@@ -37,16 +37,12 @@ class FifoReader:
 
     async def read(self) -> bytes:
         """The next bytes, empty at the end. Waits for the first writer; its absence does not count as the end."""
-        if self._descriptor < 0:
-            return b""
-        while True:
+        while self._descriptor >= 0:
             await _ready(self._descriptor, write=False)
-            if self._descriptor < 0:
-                return b""
-            try:
-                return os.read(self._descriptor, READ_SIZE)
-            except BlockingIOError:
-                continue
+            if self._descriptor >= 0:
+                with contextlib.suppress(BlockingIOError):
+                    return os.read(self._descriptor, READ_SIZE)
+        return b""
 
     def close(self) -> None:
         if self._descriptor >= 0:
@@ -67,11 +63,9 @@ class FifoWriter:
             if self._descriptor < 0:
                 raise BrokenPipeError("the process's standard input is closed")
             try:
-                written = os.write(self._descriptor, view)
+                view = view[os.write(self._descriptor, view) :]
             except BlockingIOError:
                 await _ready(self._descriptor, write=True)
-                continue
-            view = view[written:]
 
     def close(self) -> None:
         if self._descriptor >= 0:

@@ -178,8 +178,7 @@ class StreamingServer:
                 reading.cancel()
 
     async def _forward(self, pipe: BytePipe, ticket: Ticket) -> None:
-        session = SpdySession(pipe)
-        await port_forward.serve_spdy(session, lambda port: self._backend.connect(ticket.target, port))
+        await port_forward.serve_spdy(SpdySession(pipe), lambda port: self._backend.connect(ticket.target, port))
 
     async def _command(self, ticket: Ticket, channels: CommandChannels, version: str) -> None:
         """Runs the process while other tasks serve its channels, then sends the result to the client."""

@@ -62,10 +62,10 @@ class Groundwork:
         cgroup, volumes = await asyncio.gather(
             self._write_cgroup(pod, is_new=seen.sandbox is None), parts.volumes.set_up(pod, ips), return_exceptions=True
         )
+        self.is_stale |= cgroup is not None or volumes is not None
         if cgroup is not None:
             raise cgroup
         if isinstance(volumes, VolumeError):
-            self.is_stale = True
             if isinstance(volumes, AttachLimitReached):
                 self.refusal = PodFailure("VolumeAttachmentLimitExceeded", str(volumes))
                 return False

@@ -3,6 +3,7 @@
 import asyncio
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -16,6 +17,7 @@ from kubelet.sync.groundwork import Groundwork
 from kubelet.volumes.payload import AttachLimitReached, VolumeError
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.pods import make_pod
+from tests.unit.kubelet.test_volumes import Unmounted
 from tests.unit.kubelet.turns import settled
 
 
@@ -178,3 +180,18 @@ async def test_containers_belong_to_the_group_that_a_volume_names(bench: Bench, 
     path = bench.pod(containers=containers, volumes=sources, securityContext={"supplementalGroups": [5]})
     await bench.until(lambda: bench.phase(path) == "Running")
     assert bench.runtime.find("a").config.linux.security_context.supplemental_groups == [5, 1234]
+
+
+async def test_volumes_are_written_again_after_a_request_for_them_broke(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new kubelet knows no token of a running pod, and so no time at which to renew it."""
+    token = {"serviceAccountToken": {"path": "token"}}
+    monkeypatch.setattr(bench.agent.volumes, "_mounter", Unmounted())
+    path = bench.pod("a", volumes=[{"name": "v", "projected": {"sources": [token]}}])
+    await bench.until(lambda: bench.phase(path) == "Running")
+    answers = [ConnectionResetError(), {"status": {"token": "next", "expirationTimestamp": "2028-01-01T00:00:00Z"}}]
+    monkeypatch.setattr(bench.api, "create", AsyncMock(side_effect=answers))
+    bench.agent.volumes._grants.forget("uid-web")
+    await bench.restart()
+    await bench.until(lambda: Path(bench.agent.volumes.prepared("uid-web")["v"], "token").read_text() == "next", 10)

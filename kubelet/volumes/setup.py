@@ -8,7 +8,7 @@ mounts below the folder are unmounted, then the folder is removed, never through
 import asyncio
 import os
 import stat
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Protocol
 
@@ -77,8 +77,7 @@ class PodVolumes:
 
     async def set_up(self, pod: Pod, pod_ips: tuple[str, ...]) -> None:
         """Raises VolumeError, but updates what the pod has already: tokens must not expire for a lost ConfigMap."""
-        known, errors = self.prepared(pod.uid), list[VolumeError]()
-        used = pod.used_volumes()
+        used, errors = pod.used_volumes(), list[VolumeError]()
         try:
             objects = await self._objects.acquire(pod.uid, named_objects(pod))
         except StatusError as error:
@@ -97,19 +96,18 @@ class PodVolumes:
                 )
             except (StatusError, TimeoutError, VolumeError) as error:
                 errors.append(_at(v.name, error))
-        if errors:
-            if not known:
-                raise errors[0]
-            used = [volume for volume in used if volume.name in known]
-
-        self._paths[pod.uid] = await asyncio.to_thread(self._write, pod, used, payloads)
+        paths = await asyncio.to_thread(self._write, pod, payloads, errors)
         if errors:
             raise errors[0]
+        self._paths[pod.uid] = paths
 
-    def _write(self, pod: Pod, used: Iterable[Volume], payloads: Mapping[str, dict[str, File]]) -> dict[str, str]:
-        """Returns the volumes' paths by name. Blocks. Raises VolumeError."""
+    def _write(self, pod: Pod, payloads: Mapping[str, dict[str, File]], errors: list[VolumeError]) -> dict[str, str]:
+        """Returns the volumes' paths by name, and adds to `errors`. Blocks."""
         now, paths = SystemClock().monotonic, dict[str, str]()
-        for volume in used:
+        for volume in pod.used_volumes():
+            # Files are written in any case: the pod may have been running since before this kubelet's start.
+            if errors and volume.name not in payloads and volume.name not in self.prepared(pod.uid):
+                continue
             if volume.image is not None:
                 continue  # the runtime mounts it for each container separately
             began, status = now(), "fail-unknown"
@@ -121,7 +119,7 @@ class PodVolumes:
                     _make_mount_points(pod, volume.name, folder)
                 status = "success"
             except (OSError, ValueError, VolumeError) as error:
-                raise _at(volume.name, error) from error
+                errors.append(_at(volume.name, error))
             finally:
                 plugin = plugin_name(volume, self.claimed(pod.uid).get(volume.name))
                 metrics.VOLUME_SECONDS.observe(now() - began, plugin, "volume_mount", status, "false")

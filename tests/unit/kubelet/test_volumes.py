@@ -588,3 +588,25 @@ async def test_a_groups_volume_does_not_give_away_what_its_links_point_to(tmp_pa
     (volume / "folder").symlink_to(key.parent)
     await volumes(tmp_path, volume).set_up(pod(), ())
     assert (mode(key), mode(key.parent) & 0o2000) == (0o600, 0)
+
+
+@pytest.mark.parametrize("lost", ["file-of-the-host", "claim-after-a-restart"])
+async def test_a_volume_that_is_lost_does_not_keep_later_ones_from_their_news(
+    tmp_path: Path, key: Path, lost: str
+) -> None:
+    """The volume with a pod's token is its last one."""
+    field = {"path": "label", "fieldRef": {"fieldPath": "metadata.labels['is']"}}
+    sources: list[dict[str, Any]] = [{"name": "host", "hostPath": {"path": str(key), "type": "File"}}]
+    sources += [{"name": "data", "persistentVolumeClaim": {"claimName": "c"}}]
+    first = make_pod("a", volumes=[*sources, {"name": "about", "downwardAPI": {"items": [field]}}])
+    made = volumes(tmp_path, key.parents[1])
+    await made.set_up(first, ())
+    folder = made.prepared(first.uid)["about"]
+    if lost == "file-of-the-host":
+        os.unlink(key)
+    else:
+        made = volumes(tmp_path, tmp_path / "absent")
+    with pytest.raises(VolumeError):
+        await made.set_up(structs.replace(first, metadata=structs.replace(first.metadata, labels={"is": "new"})), ())
+    assert (Path(folder) / "label").read_text() == "new"
+    assert bool(made.prepared(first.uid)) == (lost == "file-of-the-host"), "containers start only with all volumes"

@@ -92,7 +92,7 @@ class Groundwork:
         metrics.CGROUP_SECONDS.observe(parts.clock.monotonic() - began, "create" if is_new else "update")
 
     async def remove(self, pod: Pod) -> None:
-        """Raises VolumeError while a volume is in use."""
+        """Raises VolumeError or OSError while a volume is in use."""
         parts = self._parts
         await parts.volumes.tear_down(pod.uid)
         began = parts.clock.monotonic()

@@ -54,6 +54,13 @@ def mount_points(below: Path) -> list[str]:
     return [f"{below}{point.removeprefix(real)}" for point in reversed(found)]
 
 
+def unmount_all(mounts: Mounts, below: Path) -> None:
+    for point in mounts.mount_points(below):
+        mounts.unmount(point)
+    if mounts.mount_points(below):
+        raise OSError(f"something is still mounted below {below}")
+
+
 def open_subpath(root: Path, relative: str, create_mode: int | None) -> int:
     """Opens root/relative (O_PATH). Missing folders are created if there is a mode for them. Raises VolumeError."""
     parts = [p for p in relative.split("/") if p not in ("", ".")]

@@ -18,7 +18,7 @@ from kubeclient.agreements import node_folders
 from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, ORDERS, PREFIX
 from kubeclient.failures import failures
 from kubelet.api import Api, node_path
-from kubelet.volumes.mounts import Mounts
+from kubelet.volumes.mounts import Mounts, unmount_all
 
 log = logging.getLogger(__name__)
 #: Seconds until the next try if a pod still uses a folder, or an answer could not be sent.
@@ -85,10 +85,7 @@ class NodeFolders:
             if only_empty:
                 path.rmdir()
                 return GONE
-            for point in self._mounter.mount_points(path):
-                self._mounter.unmount(point)
-            if self._mounter.mount_points(path):
-                return ""
+            unmount_all(self._mounter, path)
         except FileNotFoundError:
             return GONE
         except OSError as error:

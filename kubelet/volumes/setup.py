@@ -30,13 +30,14 @@ from kubelet.volumes.claims import HOST_PATH, NFS, ClaimedVolume, check_host_pat
 from kubelet.volumes.csi.mounting import CsiVolumes
 from kubelet.volumes.disks import Disks
 from kubelet.volumes.grants import Grants
-from kubelet.volumes.mounts import Mounts, bind_subpath, hide_devices, read_file, show_device
+from kubelet.volumes.mounts import Mounts, bind_subpath, hide_devices, read_file, show_device, unmount_all
 from kubelet.volumes.ownership import give_to_group
 from kubelet.volumes.payload import NotYet, VolumeError, is_payload_volume, named_objects, volume_payload
 from skiff_pb.cri import runtime_pb2 as cri
 
 #: Where upstream's kubelet has its files, unless it is told otherwise.
 UPSTREAM_ROOT = Path("/var/lib/kubelet")
+SUBPATHS = "volume-subpaths"
 _PROPAGATION = {"HostToContainer": cri.PROPAGATION_HOST_TO_CONTAINER, "Bidirectional": cri.PROPAGATION_BIDIRECTIONAL}
 
 
@@ -248,7 +249,7 @@ class PodVolumes:
             if source is None:
                 raise ConfigError(f'volume "{wanted.name}" is not mounted')
             if sub_path:
-                target = self.pod_dir(pod.uid) / "volume-subpaths" / wanted.name / container.name / str(index)
+                target = self.pod_dir(pod.uid) / SUBPATHS / wanted.name / container.name / str(index)
                 try:
                     bind_subpath(Path(source), sub_path, target)
                 except (OSError, ValueError, VolumeError) as error:
@@ -277,17 +278,15 @@ class PodVolumes:
         self._grants.forget(uid)
         self._paths.pop(uid, None)
         self._claimed.pop(uid, None)
+        # First: a driver must not disconnect a disk of which a part is still mounted.
+        await asyncio.to_thread(unmount_all, self._mounter, self.pod_dir(uid) / SUBPATHS)
         await self._csi.take_back(uid)
         await asyncio.to_thread(self._remove, uid)
 
     def _remove(self, uid: str) -> None:
-        folder = self.pod_dir(uid)
-        for point in self._mounter.mount_points(folder):
-            self._mounter.unmount(point)
-        if self._mounter.mount_points(folder):
-            raise VolumeError(f"something is still mounted below {folder}")
+        unmount_all(self._mounter, self.pod_dir(uid))
         hide_devices(self._root, uid)
-        remove_tree(folder)
+        remove_tree(self.pod_dir(uid))
 
     def present(self) -> list[str]:
         """The uids of pods that have a folder here."""

@@ -15,7 +15,7 @@ from component_base.pki import write_private
 from component_base.rpc import Code
 from kubeclient.agreements.volumes import CsiVolume
 from kubelet.volumes.csi.driver import CallError, Driver
-from kubelet.volumes.mounts import Mounts
+from kubelet.volumes.mounts import Mounts, unmount_all
 from kubelet.volumes.payload import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 
@@ -182,5 +182,4 @@ async def undo(driver: Driver, method: str, request: Any, path: str, mounts: Mou
     except CallError as error:
         if error.code is not Code.NOT_FOUND:
             raise
-        for point in await asyncio.to_thread(mounts.mount_points, Path(path)):
-            await asyncio.to_thread(mounts.unmount, point)
+        await asyncio.to_thread(unmount_all, mounts, Path(path))

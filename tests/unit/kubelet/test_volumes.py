@@ -32,6 +32,7 @@ from kubelet.volumes.setup import Mounter, PodVolumes
 from kubelet.volumes.usage import VolumeMeter
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
+from tests.unit.kubelet.csi_bench import Recorded
 from tests.unit.kubelet.fake_api import FakeApi, RecordedEvents
 from tests.unit.kubelet.pods import make_pod
 from tests.unit.kubelet.turns import settled
@@ -610,3 +611,23 @@ async def test_a_volume_that_is_lost_does_not_keep_later_ones_from_their_news(
         await made.set_up(structs.replace(first, metadata=structs.replace(first.metadata, labels={"is": "new"})), ())
     assert (Path(folder) / "label").read_text() == "new"
     assert bool(made.prepared(first.uid)) == (lost == "file-of-the-host"), "containers start only with all volumes"
+
+
+async def test_sub_paths_are_unmounted_before_a_driver_takes_its_volume_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise the driver disconnects a disk whose file system is still mounted."""
+    mounter = Recorded()
+    made = volumes(tmp_path, tmp_path)
+    monkeypatch.setattr(made, "_mounter", mounter)
+    own = str(made.pod_dir("uid-1") / "volumes/kubernetes.io~csi/v/mount")
+    mounter.bind("disk", own)
+    mounter.bind(own, str(made.pod_dir("uid-1") / "volume-subpaths/data/a/0"))
+    mounted: list[str] = []
+
+    async def take_back(uid: str) -> None:
+        mounted.extend(mounter.points)
+
+    monkeypatch.setattr(made._csi, "take_back", take_back)
+    await made.tear_down("uid-1")
+    assert mounted == [own]

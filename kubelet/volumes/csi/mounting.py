@@ -46,7 +46,7 @@ class CsiVolumes:
         """`notify` is called when the volumes `in_use` have changed: the Node's status should soon report them."""
         self._root, self._node, self._api = root, node, api
         self._drivers, self._mounts, self._clock = drivers, mounts, clock
-        #: When drivers that update a volume's contents must be called again.
+        #: Volumes that drivers have published for this kubelet, and when they must be called again to update them.
         self._again: dict[Path, float] = {}
         #: By the folder of each pod's volume.
         self._records = records.of_pods(root)
@@ -76,7 +76,7 @@ class CsiVolumes:
             held = {(one.driverName, one.volumeHandle) for at, one in self._records.items() if at != home}
             if record is None and "ReadWriteOncePod" in source.access_modes and (source.driver, source.handle) in held:
                 raise VolumeError("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
-            due = self._again.get(home, math.inf) <= self._clock.now()
+            due = self._again.get(home, 0.0) <= self._clock.now()  # a mount may be from a call that did not finish
             if record is None or due or not await asyncio.to_thread(self._is_there, record.target):
                 try:
                     record = await self._publish(pod, source, driver, about, home)
@@ -85,8 +85,7 @@ class CsiVolumes:
                         await self._wait_for_room(source, home, error)
                     raise
                 self._full.pop(home, None)
-        if about.get("requiresRepublish"):
-            self._again[home] = self._clock.now() + REPUBLISH
+                self._again[home] = self._clock.now() + REPUBLISH if about.get("requiresRepublish") else math.inf
         group = pod.spec.securityContext.fsGroup
         ours = group is not None and _gives_to_group(source, about) and not await driver.can(CAN.VOLUME_MOUNT_GROUP)
         return record.target, ours

@@ -512,3 +512,43 @@ async def test_a_driver_may_renew_what_is_in_a_volume(make: Make) -> None:
         assert bench.driver.names == ["Publish"] * 2 * turn
         assert not bench.volumes.is_due("uid-1")
         bench.clock.advance(REPUBLISH)
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+async def test_a_volume_is_not_ready_only_because_its_driver_has_mounted_something(make: Make, restarts: bool) -> None:
+    """Drivers for secrets mount an empty file system first, and then fetch its files."""
+    bench = make()
+    await bench.register()
+    source = of_volume("pv", volume(), read_only=False)
+    bench.driver.fail["Publish"] = Code.DEADLINE_EXCEEDED
+    with pytest.raises(VolumeError):
+        await bench.volumes.bring(pod(), source)
+    bench.mounts.bind("empty", bench.driver.calls[-1].target_path)
+    volumes = bench.restarted() if restarts else bench.volumes
+    with pytest.raises(VolumeError):
+        await volumes.bring(pod(), source)
+    bench.driver.fail.clear()
+    for _ in range(2):
+        await volumes.bring(pod(), source)
+    assert bench.driver.names == ["Publish"] * 3
+
+
+async def test_only_a_call_of_the_driver_puts_its_next_renewal_off(make: Make) -> None:
+    """While another volume of the pod fails, all are asked for every few seconds."""
+    bench = make()
+    bench.about(requiresRepublish=True)
+    await bench.register()
+    for _ in range(3):
+        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+        bench.clock.advance(REPUBLISH / 2)
+    assert bench.driver.names == ["Publish"] * 2
+
+
+async def test_a_driver_that_wants_no_more_renewals_gets_none(make: Make) -> None:
+    bench = make()
+    await bench.register()
+    for wants in (True, False):
+        bench.about(requiresRepublish=wants)
+        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+        bench.clock.advance(REPUBLISH)
+    assert not bench.volumes.is_due("uid-1")

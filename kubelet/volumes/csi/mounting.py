@@ -231,7 +231,7 @@ class CsiVolumes:
 
     def writable(self) -> list[tuple[str, DriverRecord]]:
         """PersistentVolumes into which pods write, by name, once each."""
-        records = self._records.items()
+        records = [(home, self._records[home]) for home in self._again]
         found = {home.name: one for home, one in records if not one.ephemeral and not one.read_only}
         return sorted(found.items())
 

@@ -11,6 +11,7 @@ from component_base.rpc import Code
 from kubelet.volumes.claims import ClaimedVolume
 from kubelet.volumes.csi.driver import of_volume
 from kubelet.volumes.expansion import ON_NO_NODE, Expander
+from kubelet.volumes.payload import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 from tests.unit.kubelet.csi_bench import Make, pod, volume
 from tests.unit.kubelet.fake_api import RecordedEvents
@@ -154,3 +155,13 @@ async def test_a_volume_that_was_released_while_in_use_does_not_grow(make: Make)
     folder = ClaimedVolume("/data", True, "kubernetes.io/local-volume", local="pv")
     await Expander(bench.api, bench.volumes, RecordedEvents(), SystemClock()).look("pv", folder)
     assert "PATCH" not in {method for method, _ in bench.api.calls}
+
+
+async def test_a_volume_does_not_grow_before_it_is_mounted(make: Make) -> None:
+    """Its driver would answer NotFound, which marks the size as impossible for good."""
+    bench = make(EXPANDS)
+    await bench.register()
+    bench.driver.fail["Publish"] = Code.UNAVAILABLE
+    with pytest.raises(VolumeError):
+        await bench.volumes.bring(pod(), of_volume("pv", volume(), read_only=False))
+    assert bench.volumes.writable() == []

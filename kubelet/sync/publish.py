@@ -130,10 +130,12 @@ class StatusPublisher:
                     self._repaired_at = self._clock.monotonic()
                 wanted = self._wanted
                 try:
-                    answer = await self._api.patch(self._path, status_patch(self._uid, wanted, self._sent))
-                    self._sent, delay = wanted, FIRST_DELAY
-                    self._accepted = from_object(answer)
-                    self._compare()
+                    patch = status_patch(self._uid, wanted, self._sent)
+                    answer = from_object(await self._api.patch(self._path, patch))
+                    # What the patch has left out, others may have changed before the watch could tell it.
+                    expected = self._accepted.status | {key: answer.status.get(key) for key in patch["status"]}
+                    self._sent = wanted if _ours(answer.status) == _ours(expected) else answer.status
+                    self._accepted, delay = answer, FIRST_DELAY
                 except StatusError as error:
                     if self._uid and error.code in (403, 404, 409) and await self._is_gone():
                         self.gone = True
@@ -146,6 +148,7 @@ class StatusPublisher:
                         delay = await self._pause(delay, error)
                 except failures() as error:
                     delay = await self._pause(delay, error)
+                self._compare()  # also after an error: the patch may have arrived
         finally:
             self._idle.set()
 

@@ -173,6 +173,44 @@ async def test_who_insists_on_another_status_does_not_keep_the_kubelet_writing()
     task.cancel()
 
 
+async def test_what_others_wrote_just_before_our_patch_is_written_over() -> None:
+    """As on a node that was cut off: its patch arrives before its watch is back."""
+    api, clock = FakeApi(), ManualClock()
+    path = api.pod("web", {"containers": []})
+    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    status = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    publisher.publish(status)
+    await publisher.flush()
+    await api.patch(f"{path}/status", {"status": {"conditions": [{"type": "Ready", "status": "False"}]}})
+    publisher.publish({**status, "containerStatuses": [{"name": "a", "restartCount": 1}]})
+    await publisher.flush()
+    publisher.observed(from_object(api.objects[path]))
+    await publisher.flush()
+    assert api.condition(path, "Ready") == "True"
+
+
+async def test_a_status_whose_answer_was_lost_is_taken_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    api, clock = FakeApi(), ManualClock()
+    path, patch = api.pod("web", {"containers": []}), api.patch
+    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    ready, unready = ({"conditions": [{"type": "Ready", "status": said}]} for said in ("True", "False"))
+    publisher.publish(ready)
+    await publisher.flush()
+
+    async def without_answer(path: str, body: Obj) -> Obj:
+        monkeypatch.undo()
+        publisher.observed(from_object(await patch(path, body)))
+        publisher.publish(ready)
+        raise ConnectionResetError
+
+    monkeypatch.setattr(api, "patch", without_answer)
+    publisher.publish(unready)
+    await settled()
+    clock.advance(REPAIR_PAUSE)
+    await publisher.flush()
+    assert api.condition(path, "Ready") == "True"
+
+
 async def test_an_old_status_from_a_backup_is_written_over() -> None:
     api, clock = FakeApi(), ManualClock()
     path = api.pod("web", {"containers": []})

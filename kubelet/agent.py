@@ -150,6 +150,12 @@ class Agent:
             ends.append(wait_at_most(max(10, 1.5 * grace), worker.cleared, self.clock))
         return asyncio.gather(*ends) if ends else None
 
+    async def allocate(self, pod: Pod) -> None:
+        """Also gives it devices of pods that left the API, as the scheduler does. Raises DeviceError."""
+        if self.pods.synced.is_set():
+            await self.devices.release_unknown([uid for uid, one in self.fleet.workers.items() if not one.is_gone])
+        await self.devices.allocate(pod)
+
     def room(self) -> Room:
         return Room((one.pod for one in self.fleet.workers.values() if one.needs_room), self._offer())
 

@@ -321,7 +321,7 @@ class PodWorker:
         if room is not None:
             await room
         try:
-            await parts.devices.allocate(self.pod)
+            await parts.allocate(self.pod)
         except DeviceError as error:
             is_usual = error.reason != DeviceError.reason
             text = str(error) if is_usual else f"Allocate failed due to {error}, which is unexpected"

@@ -2,11 +2,14 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
+from kubelet.devices.plugins import Plugin
 from kubelet.sync.admit import PodFailure
 from kubelet.sync.stop import Stopper
+from skiff_pb.deviceplugin import v1beta1_pb2 as device_api
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.turns import settled
 
@@ -368,3 +371,26 @@ async def test_a_pod_that_no_status_can_be_made_for_ends_nevertheless(
     await bench.until(lambda: path not in bench.api.objects)
     await bench.until(lambda: not bench.agent.fleet.workers)
     assert not bench.runtime.made
+
+
+@pytest.mark.parametrize("still_ends", [True, False], ids=["by-force", "while-the-kubelet-was-away"])
+async def test_the_devices_of_a_pod_that_left_the_api_are_free_for_the_next(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, still_ends: bool
+) -> None:
+    """The scheduler has given them away, and a pod that the node refuses has failed for good."""
+    devices = bench.agent.devices
+    plugin = Plugin("x.dev/y", devices={"1": device_api.Device(ID="1", health="Healthy")}, left_at=None)
+    devices.plugins.by_resource["x.dev/y"] = plugin
+    answer = device_api.AllocateResponse(container_responses=[{}])
+    monkeypatch.setattr(Plugin, "call", AsyncMock(return_value=answer))
+    spec = {"containers": [{"name": "a", "image": "a:1", "resources": {"limits": {"x.dev/y": "1"}}}]}
+    path = bench.api.pod("web", spec, uid="one")
+    await bench.until(lambda: bench.phase(path) == "Running")
+    monkeypatch.setattr(bench.runtime, "stop_container", lambda *_: asyncio.Event().wait())
+    if not still_ends:
+        await bench.agent.fleet.stop()
+        bench.agent.fleet.workers.clear()
+    bench.api.drop(path)
+    bench.api.pod("web", spec, uid="two")
+    await bench.until(lambda: bench.phase(path) in ("Running", "Failed"))
+    assert bench.phase(path) == "Running", bench.api.status(path)

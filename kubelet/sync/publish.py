@@ -136,33 +136,27 @@ class StatusPublisher:
                     expected = self._accepted.status | {key: answer.status.get(key) for key in patch["status"]}
                     self._sent = wanted if _ours(answer.status) == _ours(expected) else answer.status
                     self._accepted, delay = answer, FIRST_DELAY
-                except StatusError as error:
-                    if self._uid and error.code in (403, 404, 409) and await self._is_gone():
+                except failures() as error:
+                    code = error.code if isinstance(error, StatusError) else 0
+                    if self._uid and code in (403, 404, 409) and await self._is_gone():
                         self.gone = True
-                    elif not self._uid and error.code == 404:
+                    elif not self._uid and code == 404:
                         await self._clock.sleep(MIRROR_DELAY)
-                    elif error.code in (400, 422):
-                        log.error("the apiserver refuses the status of %s: %s", self._path, error.message)
+                    elif code in (400, 422):
+                        log.error("the apiserver refuses the status of %s: %s", self._path, error)
                         self._sent = wanted
                     else:
-                        delay = await self._pause(delay, error)
-                except failures() as error:
-                    delay = await self._pause(delay, error)
+                        log.warning("cannot send %s, retrying in %.1f s: %s", self._path, delay, error)
+                        await self._clock.sleep(delay)
+                        delay = min(delay * 2, MAX_DELAY)
                 self._compare()  # also after an error: the patch may have arrived
         finally:
             self._idle.set()
 
-    async def _pause(self, delay: float, error: Exception) -> float:
-        log.warning("cannot send %s, retrying in %.1f s: %s", self._path, delay, error)
-        await self._clock.sleep(delay)
-        return min(delay * 2, MAX_DELAY)
-
     async def _is_gone(self) -> bool:
         try:
             found = await self._api.get(self._path.removesuffix("/status"))
-        except StatusError as error:
+        except failures() as error:
             # For pods of other nodes and deleted pods, the node authorizer answers 403.
-            return error.code in (403, 404)
-        except failures():
-            return False
+            return isinstance(error, StatusError) and error.code in (403, 404)
         return bool(found["metadata"]["uid"] != self._uid)

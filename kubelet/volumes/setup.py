@@ -81,8 +81,6 @@ class PodVolumes:
         used, errors = pod.used_volumes(), list[VolumeError]()
         try:
             objects = await self._objects.acquire(pod.uid, named_objects(pod))
-        except StatusError as error:
-            raise VolumeError(error.message) from error
         except TimeoutError as error:
             raise VolumeError("timed out waiting for the pod's ConfigMaps and Secrets") from error
         try:

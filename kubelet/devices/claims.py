@@ -157,9 +157,6 @@ class Book:
         with self._turn:  # pods that start or end at once use several threads
             write_private(self._file, msgspec.json.encode(list(self.entries.values())))
 
-    def of_pod(self, uid: str) -> list[PreparedClaim]:
-        return [entry for entry in self.entries.values() if uid in entry.pods]
-
 
 class PodClaims:
     def __init__(self, root: Path, api: Api, drivers: DeviceDrivers) -> None:
@@ -265,7 +262,7 @@ class PodClaims:
 
     async def release(self, uid: str) -> None:
         """Called when no container of the pod runs any more. Raises ClaimError while a driver does not give up."""
-        entries = self._book.of_pod(uid)
+        entries = [entry for entry in self._book.entries.values() if uid in entry.pods]
         if not entries:
             return
         last = [entry for entry in entries if entry.pods == [uid]]

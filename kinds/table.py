@@ -142,7 +142,7 @@ def _custom_cell(column: Obj, obj: Obj, now: float) -> Any:
         case "boolean", bool():
             return value
         case "integer" | "number" as kind, int() | float() if not isinstance(value, bool):
-            return int(value) if kind == "integer" else float(value)
+            return float(value) if kind == "number" else int(value) if -(2**63) <= value < 2**63 else None
         case "date", "":
             return ages.UNKNOWN
         case "date", str():

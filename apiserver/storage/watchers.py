@@ -146,9 +146,13 @@ class WatchGroup:
         rendered: dict[bool, bytes] = {}
         for watcher in self.watchers:
             first, watcher.first = watcher.first, False
-            if first not in rendered:
-                rendered[first] = self._render(kind, entry, first)
-            watcher.push(rendered[first])
+            try:
+                if first not in rendered:
+                    rendered[first] = self._render(kind, entry, first)
+                watcher.push(rendered[first])
+            except Exception:  # the feed, which calls this, serves all other clients
+                log.exception("a watch ends, as %s cannot be shown to it", entry.key)
+                watcher.close()
 
     def _seen(self, change: Change) -> tuple[str, CacheEntry]:
         """The type of the event in this view, "" if there is none, and its object."""

@@ -347,6 +347,17 @@ def test_deleting_a_definition_deletes_its_objects(api: httpx.Client, namespace:
     assert api.get(path).json()["items"] == []
 
 
+def test_a_number_too_large_for_its_column_stops_nothing(api: httpx.Client, namespace: str) -> None:
+    one = version()
+    one["additionalPrinterColumns"] = [{"name": "Size", "type": "integer", "jsonPath": ".spec.free.size"}]
+    group = establish(api, definition(one))
+    path, table = collection(group, namespace), {"accept": "application/json;as=Table;v=v1;g=meta.k8s.io"}
+    with api.stream("GET", f"{path}?watch=1&timeoutSeconds=20", headers=table) as watch:
+        assert api.post(path, json=crontab(group, "a", free={"size": 1e30})).status_code == 201
+        assert api.get(f"{path}/a").status_code == 200
+        assert json.loads(next(watch.iter_lines()))["object"]["rows"][0]["cells"] == ["a", None]
+
+
 def test_discovery_and_openapi_know_custom_kinds(api: httpx.Client) -> None:
     before = api.get("/apis", headers=AGGREGATED).headers["etag"]
     index_before = api.get("/openapi/v3").json()["paths"]

@@ -98,3 +98,16 @@ def test_nothing_is_left_of_who_leaves() -> None:
     assert again.take() == b"ADDED y; "
     bed.hub.leave(hints[0], again)
     assert bed.hub.watchers == 0
+
+
+def test_a_change_that_one_view_cannot_show_ends_only_its_watches() -> None:
+    """Changes are rendered while the feed applies them: an error there would stop all caches."""
+
+    def unable(kind: str, entry: CacheEntry, first: bool) -> bytes:
+        raise TypeError("no such cell")
+
+    bed, odd = Bed(), Watcher()
+    bed.hub.join("odd", lambda: WatchGroup(lambda entry: True, unable), odd)
+    usual = bed.watch(None)
+    bed.write("x")
+    assert (odd.closed, usual.closed, usual.take()) == (True, False, b"ADDED x; ")

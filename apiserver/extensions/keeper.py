@@ -28,6 +28,11 @@ PATIENCE_SECONDS, LOOK_SECONDS = 60.0, 0.05
 WORKERS = 16
 
 
+def _is_to_be_emptied(definition: Obj) -> bool:
+    metadata = definition["metadata"]
+    return bool(metadata.get("deletionTimestamp")) and deletion.CLEANUP in (metadata.get("finalizers") or ())
+
+
 class Keeper:
     """Runs in every apiserver. All compute the same, and only one of them succeeds with each write."""
 
@@ -41,7 +46,7 @@ class Keeper:
         self._names: dict[str, dict[str, Obj]] = {}
         self._dirty: dict[str, None] = {}
         self._bell = asyncio.Event()
-        self._emptying: set[str] = set()
+        self._emptying: dict[str, asyncio.Task[None]] = {}
         feed.cache(DEFINITIONS).listen(self._hear)
 
     def _hear(self, change: Change) -> None:
@@ -49,6 +54,8 @@ class Keeper:
         name, group = obj["metadata"]["name"], obj["spec"]["group"]
         granted = self._names.setdefault(group, {})
         before = granted.get(name)
+        if name in self._emptying and (change.type == DELETED or not _is_to_be_emptied(obj)):
+            self._emptying.pop(name).cancel()  # it would go on with the next definition of this name
         if change.type == DELETED:
             granted.pop(name, None)
         else:
@@ -83,9 +90,8 @@ class Keeper:
         if obj is None:
             return
         if obj["metadata"].get("deletionTimestamp"):
-            if deletion.CLEANUP in (obj["metadata"].get("finalizers") or ()) and name not in self._emptying:
-                self._emptying.add(name)
-                spawn(self._empty(name), f"delete the instances of {name}")
+            if _is_to_be_emptied(obj) and (name not in self._emptying or self._emptying[name].done()):
+                self._emptying[name] = spawn(self._empty(name), f"delete the instances of {name}")
             return
 
         def change(current: Obj) -> Obj | None:
@@ -111,46 +117,31 @@ class Keeper:
 
     async def _empty(self, name: str) -> None:
         """Repeats until no instance is left and the definition is removed."""
-        try:
-            while await self._empty_once(name):
-                await self._clock.sleep(RETRY_SECONDS)
-        finally:
-            self._emptying.discard(name)
-
-    async def _empty_once(self, name: str) -> bool:
-        """Whether another try is needed."""
-        try:
-            await self._say(name, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
-            definition = self._read(name)
-            if definition is None:
-                return False
-            if not is_true(definition, "Established"):
-                await self._finish(name, "NeverEstablished", "resource was never established")
-            elif problem := await self._delete_instances(name):
+        while True:
+            try:
+                await self._say(name, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
+                if not is_true(self._read(name) or {}, "Established"):
+                    return await self._say(name, "NeverEstablished", "resource was never established", is_over=True)
+                problem = await self._delete_instances(name)
+                if problem is None:
+                    return await self._say(name, "InstanceDeletionCompleted", "removed all instances", is_over=True)
                 await self._say(name, *problem)
-                return True
-            else:
-                await self._finish(name, "InstanceDeletionCompleted", "removed all instances")
-        except (StatusError, RpcError, TimeoutError) as error:
-            log.warning("deleting the instances of %s: %s; trying again", name, error)
-            return True
-        return False
+            except (StatusError, RpcError, TimeoutError) as error:
+                log.warning("deleting the instances of %s: %s; trying again", name, error)
+            await self._clock.sleep(RETRY_SECONDS)
 
-    async def _say(self, name: str, reason: str, message: str) -> None:
+    async def _say(self, name: str, reason: str, message: str, is_over: bool = False) -> None:
+        """Sets the condition Terminating. If the deletion `is_over`, it also removes the finalizer."""
+
         def change(current: Obj) -> Obj | None:
+            if not _is_to_be_emptied(current):  # the store has a newer one than the cache
+                return None
             before = [dict(one) for one in current["status"].get("conditions") or ()]
-            conditions.put(current, "Terminating", True, reason, message, self._clock.now())
-            return current if current["status"]["conditions"] != before else None
-
-        await self._write(name, change)
-
-    async def _finish(self, name: str, reason: str, message: str) -> None:
-        def change(current: Obj) -> Obj | None:
-            conditions.put(current, "Terminating", False, reason, message, self._clock.now())
-            metadata = current["metadata"]
-            left = [one for one in metadata.get("finalizers") or () if one != deletion.CLEANUP]
-            metadata["finalizers"] = left
-            return current
+            conditions.put(current, "Terminating", not is_over, reason, message, self._clock.now())
+            if is_over:
+                metadata = current["metadata"]
+                metadata["finalizers"] = [one for one in metadata["finalizers"] if one != deletion.CLEANUP]
+            return current if is_over or current["status"]["conditions"] != before else None
 
         await self._write(name, change)
 

@@ -1,0 +1,163 @@
+"""Definitions that change, or go and come again, while something else is under way. The store is a dictionary."""
+
+import asyncio
+from collections.abc import AsyncIterator, Sequence
+from types import SimpleNamespace
+from typing import Any
+
+import orjson
+import pytest
+
+from apimachinery import Obj
+from apimachinery.resources import ResourceInfo
+from apiserver.catalog import Catalog
+from apiserver.extensions.keeper import RETRY_SECONDS, Keeper
+from apiserver.extensions.kinds import DEFINITIONS, CustomKinds
+from apiserver.registry.deletion import CLEANUP
+from apiserver.registry.objects import StoredObjects
+from apiserver.registry.writer import Writer
+from apiserver.storage import encoding
+from apiserver.storage.feed import Feed
+from apiserver.storage.store import ObjectStore
+from component_base.rng import seeded
+from kubeclient.etcd3 import KeyValue, RangeResult
+from tests.manual_clock import ManualClock
+
+NAME = "things.example.com"
+DEFINITION, THINGS = DEFINITIONS.key("", NAME), "/registry/example.com/things/"
+LEAVING: Obj = {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": [CLEANUP]}
+
+
+def definition(uid: str = "1", conversion: str = "None", **metadata: Any) -> Obj:
+    names = {"plural": "things", "singular": "thing", "kind": "Thing", "listKind": "ThingList"}
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    versions = [{"name": one, "served": True, "storage": one == "v1", "schema": schema} for one in ("v1", "v2")]
+    spec = {"group": "example.com", "scope": "Cluster", "names": names, "versions": versions}
+    return {
+        "kind": DEFINITIONS.kind,
+        "apiVersion": DEFINITIONS.api_version,
+        "metadata": {"name": NAME, "uid": uid, "generation": 1, **metadata},
+        "spec": {**spec, "conversion": {"strategy": conversion}},
+        "status": {"acceptedNames": names, "conditions": [{"type": "Established", "status": "True"}]},
+    }
+
+
+def thing(name: str, **metadata: Any) -> Obj:
+    return {"kind": "Thing", "apiVersion": "example.com/v1", "metadata": {"name": name, "uid": name, **metadata}}
+
+
+async def turns() -> None:
+    """Lets all tasks go on until they wait for the test."""
+    for _ in range(100):
+        await asyncio.sleep(0)
+
+
+class Store:
+    """Tells the feed of each write at once."""
+
+    def __init__(self) -> None:
+        self.kvs: dict[bytes, KeyValue] = {}
+        self.newest = 1
+        self.feed: Feed
+        #: Reads of ranges wait for it.
+        self.answers = asyncio.Event()
+        self.answers.set()
+
+    def put(self, key: str, obj: Obj | None) -> None:
+        self._write(key.encode(), None if obj is None else encoding.for_storage(obj))
+
+    def read(self, key: str) -> Obj | None:
+        kv = self.kvs.get(key.encode())
+        return None if kv is None else dict(orjson.loads(kv.value))
+
+    def _write(self, key: bytes, value: bytes | None) -> int:
+        self.newest += 1
+        kv = self.kvs[key] = KeyValue(key, value or b"", self.newest, is_deleted=value is None)
+        if value is None:
+            del self.kvs[key]
+        self.feed._take([kv])
+        return kv.mod_revision
+
+    async def swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> int:
+        return self._write(key, value) if (self.kvs[key].mod_revision if key in self.kvs else 0) == expected else 0
+
+    async def get(self, key: bytes) -> KeyValue | None:
+        return self.kvs.get(key)
+
+    async def is_outdated(self, key: bytes) -> bool:
+        return False
+
+    async def revision(self) -> int:
+        return self.newest
+
+    async def range(self, key: bytes, end: bytes, **_: Any) -> RangeResult:
+        kvs = [kv for _, kv in sorted(self.kvs.items()) if key <= kv.key < end]
+        found = RangeResult(kvs, len(kvs), False, self.newest)
+        await self.answers.wait()
+        return found
+
+
+class Server:
+    def __init__(self) -> None:
+        self.clock, self.store, self.catalog = ManualClock(), Store(), Catalog()
+        client: Any = self.store
+        self.feed = self.store.feed = Feed(client, self.clock)
+        self.feed.cache(DEFINITIONS).load([], 1, 0.0)
+        self.feed.ready.set()
+        writer = Writer(self.feed, ObjectStore(client, self.clock, self.feed.times), self.clock, seeded(1))
+        self.objects = StoredObjects(self.feed, writer, self.clock)
+        #: The calls of the conversion webhook; the test ends each.
+        self.calls: list[asyncio.Future[None]] = []
+        converter: Any = SimpleNamespace(convert=self._convert)
+        self.keeper = Keeper(
+            self.feed, self.objects, writer, CustomKinds(self.feed, self.catalog, converter), self.clock
+        )
+
+    async def _convert(self, conversion: Obj, target: Any, objs: Sequence[Obj]) -> list[Obj]:
+        self.calls.append(asyncio.get_running_loop().create_future())
+        await self.calls[-1]
+        return [{**one, "apiVersion": target.api_version} for one in objs]
+
+    def things(self, version: str = "v1") -> ResourceInfo:
+        found = self.catalog.find("example.com", version, "things")
+        assert found is not None
+        return found
+
+    async def wait(self, seconds: float) -> None:
+        await turns()
+        self.clock.advance(seconds)
+        await turns()
+
+
+@pytest.fixture
+async def emptying() -> AsyncIterator[Server]:
+    """A server that waits for the last object of a deleted definition."""
+    server = Server()
+    keeping = asyncio.ensure_future(server.keeper.run())
+    server.store.put(THINGS + "held", thing("held", finalizers=["example.com/hold"]))
+    server.store.put(DEFINITION, definition(**LEAVING))
+    await turns()
+    assert "deletionTimestamp" in (server.store.read(THINGS + "held") or {})["metadata"]
+    yield server
+    keeping.cancel()
+
+
+async def test_a_new_definition_of_the_same_name_keeps_its_objects(emptying: Server) -> None:
+    """Another worker has ended the deletion, or somebody has removed the finalizer."""
+    store = emptying.store
+    store.put(THINGS + "held", None)
+    store.put(DEFINITION, None)
+    await emptying.wait(RETRY_SECONDS)
+    store.put(DEFINITION, definition("2"))
+    store.put(THINGS + "new", thing("new"))
+    await emptying.wait(RETRY_SECONDS)
+    assert store.read(THINGS + "new") is not None
+    assert "Terminating" not in str(store.read(DEFINITION))
+
+
+async def test_a_late_word_about_the_deletion_does_not_reach_the_new_definition() -> None:
+    """The cache is behind, so the write is tried again with what the store has."""
+    server = Server()
+    server.store.put(DEFINITION, definition("2"))
+    await server.keeper._say(NAME, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
+    assert "Terminating" not in str(server.store.read(DEFINITION))

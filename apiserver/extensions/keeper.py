@@ -171,7 +171,7 @@ class Keeper:
         if failed:
             return "InstanceDeletionFailed", f"could not issue all deletes: {failed[0].message}"
         end = self._clock.monotonic() + PATIENCE_SECONDS
-        while self._feed.cache(info).entries:
+        while (cache := self._feed.cache(info)).entries or not cache.loaded:  # a changed definition gets a new cache
             if self._clock.monotonic() > end:
                 detail = "context deadline exceeded"
                 return "InstanceDeletionCheck", f"could not confirm zero CustomResources remaining: {detail}"

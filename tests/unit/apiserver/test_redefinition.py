@@ -161,3 +161,16 @@ async def test_a_late_word_about_the_deletion_does_not_reach_the_new_definition(
     server.store.put(DEFINITION, definition("2"))
     await server.keeper._say(NAME, "InstanceDeletionInProgress", "CustomResource deletion is in progress")
     assert "Terminating" not in str(server.store.read(DEFINITION))
+
+
+async def test_a_definition_that_is_changed_while_it_is_deleted_waits_for_its_objects(emptying: Server) -> None:
+    """Its new cache is empty until the store has answered."""
+    store = emptying.store
+    store.answers.clear()
+    store.put(DEFINITION, definition(**LEAVING, generation=2))
+    await emptying.wait(RETRY_SECONDS)
+    assert store.read(DEFINITION) is not None
+    store.answers.set()
+    store.put(THINGS + "held", None)
+    await emptying.wait(RETRY_SECONDS)
+    assert store.read(DEFINITION) is None

@@ -7,7 +7,7 @@ from __future__ import annotations
 import functools
 import hashlib
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 import orjson
@@ -21,7 +21,7 @@ from apiserver.extensions.conversion import Converter
 from apiserver.registry import versions
 from apiserver.storage import encoding
 from apiserver.storage.cache import DELETED, Change, ResourceCache
-from apiserver.storage.converted import ConvertedCache
+from apiserver.storage.converted import ConvertedCache, GiveUp
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.feed import Feed
 from kinds.resources import RESOURCES, require
@@ -101,7 +101,7 @@ class CustomKinds:
                 self._catalog.remove(info)
         self._feed.forget(next(iter(known.resources.values())))
 
-    def _cache(self, made: Definition, view: str, drop: Callable[[], None]) -> ResourceCache:
+    def _cache(self, made: Definition, view: str, drop: GiveUp) -> ResourceCache:
         """`view` is the version to which a webhook converts; "": one cache has all objects as they are stored."""
         prefix = f"{made.resources[made.storage].etcd_prefix}/"
         if view:

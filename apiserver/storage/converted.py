@@ -17,6 +17,7 @@ from component_base.tasks import spawn
 log = logging.getLogger(__name__)
 
 Convert = Callable[[Sequence[bytes]], Awaitable[list[bytes]]]
+GiveUp = Callable[[ResourceCache], None]
 Event = tuple[str, bytes | None, int, int, float]
 Whole = tuple[list[Item], int, float, int]
 #: Objects per call of the webhook.
@@ -29,7 +30,7 @@ class ConvertedCache(ResourceCache):
     After a failure the cache is discarded: its watches end, and the feed makes a new cache for the next request.
     """
 
-    def __init__(self, prefix: str, indexer: Indexer, convert: Convert, give_up: Callable[[], None]) -> None:
+    def __init__(self, prefix: str, indexer: Indexer, convert: Convert, give_up: GiveUp) -> None:
         super().__init__(prefix, indexer)
         self._convert = convert
         self._give_up = give_up
@@ -75,7 +76,7 @@ class ConvertedCache(ResourceCache):
             self._queue.clear()
             for reset in list(self.resets):
                 reset()
-            self._give_up()
+            self._give_up(self)
             self._tell_waiting()
         finally:
             self._working = False

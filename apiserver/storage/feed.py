@@ -6,7 +6,6 @@ arrives as an event, so no progress requests are needed. A read that must be fre
 """
 
 import asyncio
-import functools
 import heapq
 import logging
 from collections.abc import Awaitable, Callable
@@ -38,8 +37,8 @@ LOOK_BACK = 32
 TIDY_SECONDS = 30.0
 #: As in upstream's client of conversion webhooks.
 CONVERSION_SECONDS = 30.0
-#: Makes the cache of one version of a custom resource; it calls its argument when the cache is no longer usable.
-MakeCache = Callable[[Callable[[], None]], ResourceCache]
+#: Makes the cache of one version of a custom resource; it calls its argument with a cache that is no longer usable.
+MakeCache = Callable[[Callable[[ResourceCache], None]], ResourceCache]
 
 
 def _key(info: ResourceInfo) -> str:
@@ -91,7 +90,7 @@ class Feed:
             else:
                 for view, make in self._custom.get(prefix, {}).items():
                     if prefix + view not in self._caches:
-                        self._add(prefix + view, make(functools.partial(self._drop, prefix + view)))
+                        self._add(prefix + view, make(self._drop))
             found = self._caches.get(key)
             if found is None:
                 raise errors.path_not_found()
@@ -117,15 +116,18 @@ class Feed:
     def forget(self, info: ResourceInfo) -> None:
         """Removes a custom resource that is gone or was redefined, and ends the watches of all its versions."""
         prefix = f"{info.etcd_prefix}/"
-        for view in self._custom.pop(prefix, {}):
-            self._drop(prefix + view)
+        self._custom.pop(prefix, None)
+        for cache in self._routes.get(prefix, ()):
+            self._drop(cache)
 
-    def _drop(self, key: str) -> None:
-        if hub := self._hubs.pop(key, None):
-            hub.close()
+    def _drop(self, cache: ResourceCache) -> None:
+        key = next((key for key, one in self._caches.items() if one is cache), None)
+        if key is None:  # the cache of a newer definition may have its key by now
+            return
+        del self._caches[key]
+        self._hubs.pop(key).close()
         self._loading.pop(key, None)
-        cache = self._caches.pop(key, None)
-        if cache is not None and (left := tuple(one for one in self._routes.pop(cache.prefix) if one is not cache)):
+        if left := tuple(one for one in self._routes.pop(cache.prefix) if one is not cache):
             self._routes[cache.prefix] = left
 
     async def prepared(self, info: ResourceInfo) -> None:
@@ -139,7 +141,7 @@ class Feed:
                 if (loading := self._loading.get(key)) is not None:
                     await asyncio.shield(loading)
             except RpcError:
-                self._drop(key)
+                self._drop(cache)
                 raise
             async with asyncio.timeout(CONVERSION_SECONDS):
                 await cache.progress()

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import orjson
 import pytest
 
-from apiserver.storage.cache import Change
+from apiserver.storage.cache import Change, ResourceCache
 from apiserver.storage.converted import BATCH, ConvertedCache
 from apiserver.storage.encoding import Indexer
 
@@ -41,7 +41,7 @@ class Given:
         self.heard: list[tuple[str, str]] = []
         self.cache.listen(self.hear)
 
-    def drop(self) -> None:
+    def drop(self, cache: ResourceCache) -> None:
         self.given_up += 1
 
     def hear(self, change: Change) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 import pytest
 
-from apimachinery import Obj
+from apimachinery import Obj, errors
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
 from apiserver.extensions.keeper import RETRY_SECONDS, Keeper
@@ -174,3 +174,17 @@ async def test_a_definition_that_is_changed_while_it_is_deleted_waits_for_its_ob
     store.put(THINGS + "held", None)
     await emptying.wait(RETRY_SECONDS)
     assert store.read(DEFINITION) is None
+
+
+async def test_the_webhook_of_an_earlier_definition_does_not_end_the_cache_of_this_one() -> None:
+    server = Server()
+    server.store.put(THINGS + "a", thing("a"))
+    server.store.put(DEFINITION, definition(conversion="Webhook"))
+    await turns()
+    server.store.put(DEFINITION, definition(conversion="Webhook", generation=2))
+    await turns()
+    (hanging, mended), cache = server.calls, server.feed.cache(server.things("v2"))
+    mended.set_result(None)
+    hanging.set_exception(errors.internal("context deadline exceeded"))
+    await turns()
+    assert server.feed.cache(server.things("v2")) is cache

@@ -137,12 +137,8 @@ class Feed:
             return
         await self.ready.wait()
         while True:
-            try:
-                if (loading := self._loading.get(key)) is not None:
-                    await asyncio.shield(loading)
-            except RpcError:
-                self._drop(cache)
-                raise
+            if (loading := self._loading.get(key)) is not None:
+                await asyncio.shield(loading)
             async with asyncio.timeout(CONVERSION_SECONDS):
                 await cache.progress()
             cache = self.cache(info)
@@ -272,7 +268,12 @@ class Feed:
             items.extend((kv.key.decode()[len(cache.prefix) :], kv.value, kv.mod_revision, kv.lease) for kv in kvs)
 
         began = max(self._began, self._changed.get(cache.prefix, 0))
-        revision = await self._read(cache.prefix, take, max(self.revision, self._taking))
+        try:
+            revision = await self._read(cache.prefix, take, max(self.revision, self._taking))
+        except RpcError:
+            if not cache.loaded:  # the next request makes a new one
+                self._drop(cache)
+            raise
         cache.load(items, revision, self._clock.monotonic(), began)
 
     async def _read(self, prefix: str, take: Callable[[list[KeyValue]], Awaitable[None]], revision: int = 0) -> int:

@@ -20,6 +20,7 @@ from apiserver.storage import encoding
 from apiserver.storage.feed import Feed
 from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
+from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import KeyValue, RangeResult
 from tests.manual_clock import ManualClock
 
@@ -188,3 +189,17 @@ async def test_the_webhook_of_an_earlier_definition_does_not_end_the_cache_of_th
     hanging.set_exception(errors.internal("context deadline exceeded"))
     await turns()
     assert server.feed.cache(server.things("v2")) is cache
+
+
+async def test_a_read_of_the_store_that_failed_long_ago_fails_no_request(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def silent(*_: Any, **__: Any) -> RangeResult:
+        raise RpcError(Code.UNAVAILABLE, "leader changed")
+
+    server = Server()
+    with monkeypatch.context() as patch:
+        patch.setattr(server.store, "range", silent)
+        server.store.put(DEFINITION, definition())
+        await turns()
+    server.store.put(THINGS + "a", thing("a"))
+    await server.feed.prepared(server.things())
+    assert list(server.feed.cache(server.things()).entries) == ["a"]

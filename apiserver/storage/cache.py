@@ -164,6 +164,10 @@ def total(entries: Sequence[CacheEntry]) -> tuple[int, int]:
     return sum([len(one.data) for one in entries]), sum([one.data.index(b'"metadata"') - 1 for one in entries])
 
 
+def initializing(why: str) -> errors.StatusError:
+    return errors.StatusError(429, "TooManyRequests", f"storage is (re)initializing: {why}", {"retryAfterSeconds": 1})
+
+
 class ResourceCache:
     """`prefix` is the collection's key with its slash; the rest of the key, `[namespace/]name`, identifies an entry.
 
@@ -183,6 +187,8 @@ class ResourceCache:
         #: The revision of this resource's last change.
         self.revision = 0
         self.loaded = False
+        #: Whether it has each change as soon as the feed has.
+        self.is_in_step = True
         self._loaded_at = 0
         self._listeners: list[Listener] = []
         self._pending: list[tuple[str, bytes | None, int, int, float]] = []
@@ -387,8 +393,7 @@ class ResourceCache:
     def check_readable(self) -> None:
         """Raises StatusError 429, as upstream does while it cannot read all objects."""
         if self.unreadable:
-            why = f"storage is (re)initializing: {self.problem}"
-            raise errors.StatusError(429, "TooManyRequests", why, {"retryAfterSeconds": 1})
+            raise initializing(self.problem)
 
     @property
     def is_locked(self) -> bool:

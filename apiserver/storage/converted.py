@@ -32,6 +32,7 @@ class ConvertedCache(ResourceCache):
 
     def __init__(self, prefix: str, indexer: Indexer, convert: Convert, give_up: GiveUp) -> None:
         super().__init__(prefix, indexer)
+        self.is_in_step = False
         self._convert = convert
         self._give_up = give_up
         self._queue: deque[Event | Whole] = deque()

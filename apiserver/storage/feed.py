@@ -14,7 +14,7 @@ from itertools import filterfalse
 
 from apimachinery import errors
 from apimachinery.resources import ResourceInfo
-from apiserver.storage.cache import CacheEntry, Item, ResourceCache, forget_decoded
+from apiserver.storage.cache import CacheEntry, Item, ResourceCache, forget_decoded, initializing
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.store import ROOT, StoreTimes
 from apiserver.storage.watchers import Beat, WatchHub
@@ -125,6 +125,7 @@ class Feed:
         if key is None:  # the cache of a newer definition may have its key by now
             return
         del self._caches[key]
+        cache.is_in_step = False
         self._hubs.pop(key).close()
         self._loading.pop(key, None)
         if left := tuple(one for one in self._routes.pop(cache.prefix) if one is not cache):
@@ -316,14 +317,20 @@ class Feed:
     async def reached(self, revision: int, cache: ResourceCache | None = None) -> None:
         """Waits until the caches have reached `revision`. Raises 504 if that takes too long.
 
-        Pass the `cache` to be read: a cache of converted objects can be behind the others.
+        Pass the `cache` to be read: a cache of converted objects can be behind the others. Raises 429 if its definition
+        has changed meanwhile, and it has missed a change since.
         """
         if revision > self.revision:
             await self._brought(revision)
-        if cache is not None and cache.at(revision) < revision:
+        if cache is None or cache.is_in_step:
+            return
+        if cache.at(revision) < revision:
             async with asyncio.timeout(CONVERSION_SECONDS):
                 while cache.at(revision) < revision:
                     await cache.progress()
+        is_dropped = cache not in self._routes.get(cache.prefix, ())
+        if is_dropped and self._changed.get(cache.prefix, 0) > max(cache.revision, cache.floor):
+            raise initializing("the definition has just changed")
 
     async def _brought(self, revision: int) -> None:
         self._sequence += 1

@@ -18,6 +18,7 @@ from apiserver.registry.objects import StoredObjects
 from apiserver.registry.writer import Writer
 from apiserver.storage import encoding
 from apiserver.storage.feed import Feed
+from apiserver.storage.listing import Lister, ListQuery
 from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
 from component_base.rpc import Code, RpcError
@@ -203,3 +204,21 @@ async def test_a_read_of_the_store_that_failed_long_ago_fails_no_request(monkeyp
     server.store.put(THINGS + "a", thing("a"))
     await server.feed.prepared(server.things())
     assert list(server.feed.cache(server.things()).entries) == ["a"]
+
+
+@pytest.mark.parametrize("is_written", [False, True])
+async def test_a_list_that_is_overtaken_by_a_new_definition_lacks_nothing(is_written: bool) -> None:
+    """An informer would watch from the list's revision, and never hear of the object."""
+    server = Server()
+    server.store.put(DEFINITION, definition())
+    await server.feed.prepared(server.things())
+    unused: Any = None
+    listing = Lister(unused, server.feed).list(server.feed.cache(server.things()), ListQuery())
+    server.store.put(DEFINITION, definition(generation=2))
+    if is_written:
+        server.store.put(THINGS + "a", thing("a"))
+        with pytest.raises(errors.StatusError) as refusal:
+            await listing
+        assert (refusal.value.code, refusal.value.details) == (429, {"retryAfterSeconds": 1})
+    else:
+        assert (await listing).entries == []

@@ -219,7 +219,10 @@ class Objects(Protocol):
         """
 
     async def synced(self, info: ResourceInfo) -> None:
-        """Returns when the cache of this resource holds everything that was stored before the call."""
+        """Returns when the cache of this built-in resource holds everything that was stored before the call."""
+
+    async def prepared(self, info: ResourceInfo) -> None:
+        """Returns when the cache is filled. That of a custom kind is empty at its first use."""
 
 
 # -- Requests that are not about stored objects

@@ -113,7 +113,9 @@ class StoredObjects(Objects):
     async def synced(self, info: ResourceInfo) -> None:
         cache = self._feed.cache(info)
         await self._feed.ready.wait()
-        if info.custom is not None:
-            await self._feed.prepared(info)
         with refusals():
             await self._feed.fresh(cache)
+
+    async def prepared(self, info: ResourceInfo) -> None:
+        with refusals():
+            await self._feed.prepared(info)

@@ -245,6 +245,8 @@ class Store(Generic[P]):
             found = [from_stored(info, one)] if one is not None else []
         elif selector is not None:
             wanted = from_label_selector(selector)
+            if info.custom is not None:
+                await self.objects.prepared(info)
             listed = self.objects.list(info, namespace)
             found = [from_stored(info, one) for one in listed if wanted.matches(labels_of(one))]
         else:

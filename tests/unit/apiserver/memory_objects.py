@@ -113,6 +113,9 @@ class MemoryObjects(Objects):
     async def synced(self, info: ResourceInfo) -> None:
         return
 
+    async def prepared(self, info: ResourceInfo) -> None:
+        return
+
     def _set(self, info: ResourceInfo, obj: Obj) -> None:
         metadata = obj["metadata"]
         key = (metadata.get("namespace", ""), metadata["name"])

@@ -10,6 +10,7 @@ import pytest
 
 from apimachinery import Obj, errors
 from apimachinery.resources import ResourceInfo
+from apiserver.admission.policies import store as policies
 from apiserver.catalog import Catalog
 from apiserver.extensions.keeper import RETRY_SECONDS, Keeper
 from apiserver.extensions.kinds import DEFINITIONS, CustomKinds
@@ -222,3 +223,14 @@ async def test_a_list_that_is_overtaken_by_a_new_definition_lacks_nothing(is_wri
         assert (refusal.value.code, refusal.value.details) == (429, {"retryAfterSeconds": 1})
     else:
         assert (await listing).entries == []
+
+
+async def test_a_policy_finds_its_parameters_before_any_client_has_asked_for_their_kind() -> None:
+    """So it is after each start, too. Without parameters, such a binding lets every request pass."""
+    server = Server()
+    store = policies.Store(server.objects, server.catalog, "validatingadmissionpolicies", policies.CompiledPolicy)
+    server.store.put(THINGS + "limit", thing("limit"))
+    server.store.put(DEFINITION, definition())
+    unused: Any = None
+    found = await store._params(server.things(), {"selector": {}, "parameterNotFoundAction": "Allow"}, unused)
+    assert [one["metadata"]["name"] for one in found if one] == ["limit"]

@@ -17,10 +17,9 @@ from apiserver.aggregation.backends import APISERVICES, AggregatedServer, Backen
 from apiserver.aggregation.forwarding import BackendTransport, Unreachable
 from apiserver.ports import Objects, User
 from apiserver.registry.metadata import with_changed_condition
-from apiserver.webhooks.services import SERVICE_LABEL
+from apiserver.webhooks.services import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
 from component_base.metrics_text import Family, labelled, publish
-from kinds.resources import require
 
 log = logging.getLogger(__name__)
 
@@ -81,30 +80,16 @@ class Availability:
         self._transport = transport
         self._clock = clock
         self._seen: dict[str, _Seen] = {}
-        self._changed = asyncio.Event()
         self._unavailable: dict[str, bool] = {}
         #: How often each APIService became unavailable, by reason.
         self._turns: Counter[tuple[str, str]] = Counter()
         publish(self._families)
-        #: Namespace and name of the Services behind APIServices.
-        self._places: set[tuple[str, str]] = set()
-        backends.on_change(self._changed.set)
-        objects.on_change(require("v1", "services"), self._place_changed)
-        objects.on_change(require("discovery.k8s.io/v1", "endpointslices"), self._place_changed)
-
-    def _place_changed(self, old: Obj | None, new: Obj | None) -> None:
-        """Hears of Services and EndpointSlices."""
-        metadata = (new or old or {})["metadata"]
-        service = (metadata.get("labels") or {}).get(SERVICE_LABEL)
-        if not self._places.isdisjoint((metadata.get("namespace"), one) for one in (metadata["name"], service)):
-            self._changed.set()
 
     async def run(self) -> None:
         """Checks servers for ever; run it as a background task."""
         while True:
-            self._changed.clear()
+            self._backends.touched.clear()
             backends = self._backends.all()
-            self._places = {(one.namespace, one.service) for one in backends}
             for name in self._seen.keys() - {one.name for one in backends}:
                 del self._seen[name]
                 self._unavailable.pop(name, None)
@@ -117,18 +102,15 @@ class Availability:
             left = None if next_due is None else max(0.0, next_due - self._clock.monotonic())
             with suppress(TimeoutError):
                 async with asyncio.timeout(left):
-                    await self._changed.wait()
+                    await self._backends.touched.wait()
 
     def _is_due(self, backend: AggregatedServer) -> bool:
         seen = self._seen.get(backend.name)
         return seen is None or seen.due <= self._clock.monotonic() or seen.fingerprint != self._fingerprint(backend)
 
     def _known(self, backend: AggregatedServer) -> tuple[Obj | None, Sequence[Obj]]:
-        service = self._objects.get(require("v1", "services"), backend.namespace, backend.service)
-        slices = self._objects.labelled(
-            require("discovery.k8s.io/v1", "endpointslices"), backend.namespace, SERVICE_LABEL, backend.service
-        )
-        return service, slices
+        service = self._objects.get(SERVICES, backend.namespace, backend.service)
+        return service, self._objects.labelled(SLICES, backend.namespace, SERVICE_LABEL, backend.service)
 
     def _fingerprint(self, backend: AggregatedServer) -> tuple[object, ...]:
         service, slices = self._known(backend)

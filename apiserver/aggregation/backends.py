@@ -8,7 +8,7 @@ import asyncio
 import base64
 import binascii
 import logging
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from apimachinery import Obj
@@ -17,6 +17,7 @@ from apimachinery.errors import StatusError
 from apimachinery.gvk import version_rank
 from apiserver.catalog import DYNAMIC_PRIORITY, Catalog
 from apiserver.ports import Objects
+from apiserver.webhooks.services import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
 from kinds.resources import GROUP_VERSIONS, require
 
@@ -61,10 +62,13 @@ class Backends:
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
         self._delegated: dict[tuple[str, str], AggregatedServer] = {}
-        self._listeners: list[Callable[[], None]] = []
-        #: Grows with every change of an APIService, so that derived documents know when they are outdated.
+        #: Set when an APIService changes. Each has one reader; `touched` also tells of their Services and endpoints.
+        self.changed, self.touched = asyncio.Event(), asyncio.Event()
+        #: Grows with all of these changes, so that derived documents know when they are outdated.
         self.generation = 0
         objects.on_change(APISERVICES, self._changed)
+        objects.on_change(SERVICES, self._place_changed)
+        objects.on_change(SLICES, self._place_changed)
 
     def find(self, group: str, version: str) -> AggregatedServer | None:
         """The server of a group version; None if it is answered here or not served at all."""
@@ -119,8 +123,13 @@ class Backends:
             key=lambda one: (-rank.get(one[0], 0), one[0] if one[0] not in place else "", place[one[0]]),
         )
 
-    def on_change(self, listener: Callable[[], None]) -> None:
-        self._listeners.append(listener)
+    def _place_changed(self, old: Obj | None, new: Obj | None) -> None:
+        """Hears of Services and EndpointSlices. New pods of a server may have new schemas."""
+        metadata = (new or old or {})["metadata"]
+        names = metadata["name"], (metadata.get("labels") or {}).get(SERVICE_LABEL)
+        if any(one.namespace == metadata.get("namespace") and one.service in names for one in self._delegated.values()):
+            self.generation += 1
+            self.touched.set()
 
     def _changed(self, old: Obj | None, new: Obj | None) -> None:
         if old is not None:
@@ -132,8 +141,8 @@ class Backends:
             backend = backend_of(new)
             self._delegated[backend.group, backend.version] = backend
         self.generation += 1
-        for listener in self._listeners:
-            listener()
+        self.changed.set()
+        self.touched.set()
 
 
 def backend_of(obj: Obj) -> AggregatedServer:

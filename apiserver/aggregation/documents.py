@@ -41,8 +41,6 @@ class RemoteDiscovery:
         self._transport = transport
         self._documents: dict[tuple[str, str], Obj] = {}
         self._fetched = 0
-        self._changed = asyncio.Event()
-        backends.on_change(self._changed.set)
 
     @property
     def generation(self) -> int:
@@ -60,13 +58,11 @@ class RemoteDiscovery:
     async def run(self) -> None:
         """Runs for ever."""
         while True:
-            if not self._backends.all():
-                await self._changed.wait()
-            self._changed.clear()
+            self._backends.changed.clear()
             await asyncio.gather(*(self._refresh(one) for one in self._backends.all()))
             with suppress(TimeoutError):
-                async with asyncio.timeout(REFRESH_SECONDS):
-                    await self._changed.wait()
+                async with asyncio.timeout(REFRESH_SECONDS if self._backends.all() else None):
+                    await self._backends.changed.wait()
 
     async def _refresh(self, backend: AggregatedServer) -> None:
         key = (backend.group, backend.version)
@@ -116,7 +112,7 @@ REFERENCE, PARAMETER = "#/definitions/", "#/parameters/"
 
 
 class RemoteOpenApi:
-    """Each document is kept until the APIServices change."""
+    """Each document is kept until the APIServices change, or the endpoints behind them."""
 
     def __init__(self, backends: Backends, transport: BackendTransport) -> None:
         self._backends = backends

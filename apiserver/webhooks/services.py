@@ -17,6 +17,7 @@ from component_base.rng import Rng
 from kinds.resources import require
 
 SERVICE_LABEL = "kubernetes.io/service-name"
+SERVICES, SLICES = require("v1", "services"), require("discovery.k8s.io/v1", "endpointslices")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +41,7 @@ class ServiceResolver:
 
     def resolve(self, namespace: str, name: str, port: int) -> Address:
         """Raises StatusError: 404 for an absent Service, 503 for one without that port or without endpoints."""
-        service = self._objects.get(require("v1", "services"), namespace, name)
+        service = self._objects.get(SERVICES, namespace, name)
         if service is None:
             raise errors.not_found("service", "", name)
         spec = service.get("spec") or {}
@@ -52,10 +53,7 @@ class ServiceResolver:
         return found[self._rng.randrange(len(found))]
 
     def _ready(self, namespace: str, name: str, port_name: str) -> Iterator[Address]:
-        slices = self._objects.labelled(
-            require("discovery.k8s.io/v1", "endpointslices"), namespace, SERVICE_LABEL, name
-        )
-        for one in slices:
+        for one in self._objects.labelled(SLICES, namespace, SERVICE_LABEL, name):
             ports = [port for port in one.get("ports") or () if (port.get("name") or "") == port_name]
             number = ports[0].get("port") if ports else None
             if not number or one.get("addressType") == "FQDN":

@@ -15,7 +15,7 @@ from apimachinery import Obj
 from apiserver.aggregation import backends as registration
 from apiserver.aggregation.availability import PASSED, available, unreachable
 from apiserver.aggregation.backends import AggregatedServer, Backends, backend_of
-from apiserver.aggregation.documents import STALE, RemoteDiscovery, added
+from apiserver.aggregation.documents import STALE, RemoteDiscovery, RemoteOpenApi, added
 from apiserver.aggregation.forwarding import BackendTransport, Forwarder, escaped, identity
 from apiserver.catalog import Catalog
 from apiserver.discovery.serve import from_legacy
@@ -222,6 +222,19 @@ async def test_a_discovery_document_that_is_none_ends_nothing() -> None:
     discovery = RemoteDiscovery(Backends(MemoryObjects()), Recorded(b'{"resources":[{"kind":"X"}]}'))
     await discovery._refresh(replace(BACKEND, available=True))
     assert discovery._documents[BACKEND.group, BACKEND.version]["freshness"] == STALE
+
+
+async def test_the_schemas_of_a_server_are_read_again_when_its_pods_are_replaced() -> None:
+    """It stays available during a rolling update, so its APIService does not change."""
+    objects, transport = MemoryObjects(), Recorded(b'{"release":1}')
+    stored(objects, api_service())
+    documents = RemoteOpenApi(Backends(objects), transport)
+    assert await documents.v3("g.example", "v1") == {"release": 1}
+    transport.answer = b'{"release":2}'
+    for service, release in (("another", 1), ("s", 2)):
+        metadata = {"labels": {"kubernetes.io/service-name": service}}
+        objects.put("endpointslices", f"{service}-x", "n", "discovery.k8s.io", metadata=metadata)
+        assert await documents.v3("g.example", "v1") == {"release": release}
 
 
 async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> None:

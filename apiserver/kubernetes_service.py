@@ -100,8 +100,9 @@ class KubernetesService:
     async def _renew(self) -> None:
         if self._lease and await self._etcd.lease_keepalive(self._lease) > 0:
             return
-        self._lease = await self._etcd.lease_grant(LEASE_SECONDS)
-        await self._etcd.put(f"{PREFIX}{self._address}".encode(), b"{}", lease=self._lease)
+        lease = await self._etcd.lease_grant(LEASE_SECONDS)
+        await self._etcd.put(f"{PREFIX}{self._address}".encode(), b"{}", lease=lease)
+        self._lease = lease  # only now: a lease without its key would be renewed for ever
 
     async def _reconcile(self, port: int) -> None:
         prefix = PREFIX.encode()

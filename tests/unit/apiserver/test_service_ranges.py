@@ -17,6 +17,7 @@ from apiserver.registry.cluster_ips import AddressRefused, ClusterIPs
 from apiserver.registry.services import ServiceSide
 from apiserver.storage.store import ObjectStore
 from component_base.rng import seeded
+from component_base.rpc import Code, RpcError
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -181,6 +182,29 @@ async def test_an_apiserver_is_known_though_its_service_cannot_be_made(monkeypat
     with pytest.raises(StatusError):
         await kept.publish(1)
     assert len(addresses.keys) == 1
+
+
+async def test_an_apiserver_whose_address_the_store_did_not_take_writes_it_again() -> None:
+    class Restless(Addresses):
+        fails = True
+
+        async def lease_keepalive(self, lease: int) -> int:
+            return lease
+
+        async def put(self, key: bytes, value: bytes, lease: int) -> None:
+            if self.fails:
+                raise RpcError(Code.UNAVAILABLE, "leader changed")
+            await super().put(key, value, lease)
+
+    objects, addresses = MemoryObjects(ManualClock()), Restless()
+    values = {"endpoint-reconciler-type": "lease", "etcd-follow-members": False}
+    chosen = SimpleNamespace(address="192.0.2.1", service_ranges=FLAG, values=values)
+    kept = KubernetesService(cast(Any, objects), cast(Any, addresses), cast(Any, chosen), objects.clock)
+    with pytest.raises(RpcError):
+        await kept.publish(1)
+    addresses.fails = False
+    await kept.publish(1)
+    assert objects.get(info("endpoints"), "default", "kubernetes") is not None
 
 
 async def test_an_apiserver_of_the_other_ip_family_replaces_the_endpoints() -> None:

@@ -85,7 +85,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         await stop.wait()
         if answering is not None:  # the next worker with this number may come before all of this one's clients are gone
             answering.close()
-        assembly.stopping()
+        await assembly.stopping()
         await clock.sleep(values["shutdown-delay-duration"])
         assembly.end_watches()
         leaves = not worker.is_first and os.getppid() == worker.parent

@@ -276,14 +276,15 @@ class Assembly:
         if self._worker.is_first:
             await self._kubernetes.keep(port)
 
-    def stopping(self) -> None:
+    async def stopping(self) -> None:
+        """Sends new clients to other apiservers, while this one still answers."""
         self._stopping = True
+        await self._kubernetes.withdraw()
 
     def end_watches(self) -> None:
         self._registry.feed.end_watches()
 
     async def close(self) -> None:
-        await self._kubernetes.withdraw()
         await self._proxies.transport.close()
         await self._webhooks.close()
         await self._aggregation.close()

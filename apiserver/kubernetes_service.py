@@ -88,9 +88,9 @@ class KubernetesService:
 
     async def withdraw(self) -> None:
         """Removes this apiserver's address. The last one leaves the endpoints, for clients that wait for its return."""
-        if not self._lease:
-            return
         lease, self._lease, self._keeps = self._lease, 0, False
+        if not lease:
+            return
         try:
             async with asyncio.timeout(WITHDRAW_SECONDS):
                 await self._etcd.lease_revoke(lease)

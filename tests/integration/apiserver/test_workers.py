@@ -256,3 +256,17 @@ def test_apiservers_come_and_go_in_the_endpoints(tmp_path: Path, store: Store) -
         eventually(lambda: addresses(client) == {"192.0.2.1", "192.0.2.3"})
         three.kill()
         eventually(lambda: addresses(client) == {"192.0.2.1"})
+
+
+def test_an_apiserver_leaves_the_endpoints_before_it_closes_its_port(tmp_path: Path, store: Store) -> None:
+    """Otherwise pods are sent to the closed port, however long the delay is."""
+    with start_apiserver(tmp_path / "a", store.url, "--advertise-address=192.0.2.1") as one, one.http() as client:
+        flags = "--advertise-address=192.0.2.2", "--shutdown-delay-duration=1h"
+        two = start_apiserver(tmp_path / "b", store.url, *flags, certificates=one.certificates)
+        try:
+            eventually(lambda: addresses(client) == {"192.0.2.1", "192.0.2.2"})
+            two.process.terminate()
+            eventually(lambda: addresses(client) == {"192.0.2.1"})
+            assert readiness(two) == {500}
+        finally:
+            two.kill()

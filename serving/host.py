@@ -46,7 +46,6 @@ def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[b
 class HttpServer:
     """Plain HTTP, for ports on loopback: health and metrics."""
 
-    _max_connections: int | None = None
     _reuse_port = False
 
     def __init__(self, app: App, address: str, port: int, *, clock: Clock | None = None) -> None:
@@ -56,8 +55,6 @@ class HttpServer:
         self._clock = clock or SystemClock()
         self._server: asyncio.Server | None = None
         self._state = ServiceState(self._clock)
-        #: Set when `stop` begins: long answers, such as watches, should then end.
-        self.stopping = asyncio.Event()
 
     @property
     def port(self) -> int:
@@ -79,7 +76,6 @@ class HttpServer:
             server_header=False,
             date_header=False,
             timeout_keep_alive=KEEP_ALIVE_SECONDS,
-            limit_concurrency=self._max_connections,
         )
         vars(uvicorn)["Config"] = Config  # `load` asks the package for it, which would import all of that
         config.load()
@@ -103,7 +99,6 @@ class HttpServer:
 
     async def stop(self, grace: float = 2.0) -> None:
         """Accepts no new connections; running requests get `grace` seconds, then they are cancelled."""
-        self.stopping.set()
         if self._server is None:
             return
         self._server.close()
@@ -135,7 +130,6 @@ class HttpsServer(HttpServer):
         client_ca_files: Sequence[Path] = (),
         *,
         clock: Clock | None = None,
-        max_connections: int | None = None,
         reuse_port: bool = False,
         any_certificate: bool = False,
         leaving_chance: float = 0.0,
@@ -152,7 +146,7 @@ class HttpsServer(HttpServer):
         `by_name` has certificates and keys for clients that ask for one of these hosts; `*.` stands for one label.
         """
         super().__init__(app, address, port, clock=clock)
-        self._max_connections, self._reuse_port = max_connections, reuse_port
+        self._reuse_port = reuse_port
         self._state.leaving_chance, self._state.polling = leaving_chance, polling
         if security:
             self._state.more = (b"strict-transport-security: " + security.encode(),)

@@ -12,7 +12,6 @@
 
 import asyncio
 import email.utils
-import logging
 import urllib.parse
 from collections import deque
 from functools import partial
@@ -21,7 +20,7 @@ from weakref import WeakSet
 
 import httptools
 from uvicorn.config import Config
-from uvicorn.protocols.http.flow_control import HIGH_WATER_LIMIT, service_unavailable
+from uvicorn.protocols.http.flow_control import HIGH_WATER_LIMIT
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 from uvicorn.server import ServerState
 
@@ -29,11 +28,9 @@ from component_base import issuers
 from component_base.clock import Clock
 from component_base.polling import Polling
 from serving.cohorts import Cohorts
-from serving.cycle import App, Cycle
+from serving.cycle import Cycle
 from serving.heads import Head, Heads
 from serving.outbox import Outbox
-
-log = logging.getLogger(__name__)
 
 #: The default of Go's http.Server, which upstream keeps.
 MAX_HEAD_BYTES = 1024 * 1024
@@ -305,20 +302,14 @@ class ServiceProtocol(HttpToolsProtocol):
         }
 
     def _start(self, cycle: Cycle) -> None:
-        app: App = self.app
-        if self.limit_concurrency is not None and (
-            len(self.connections) >= self.limit_concurrency or len(self.tasks) >= self.limit_concurrency
-        ):
-            log.warning("refusing a request: %d are under way already", self.limit_concurrency)
-            app = service_unavailable
         if self.state.polling is not None:
             self.state.polling.asked(self, not self.outbox.unanswered)
         self.outbox.unanswered += 1
-        self.state.cohorts.add(partial(self._begin, cycle, app), self.outbox.unanswered, cycle.scope)
+        self.state.cohorts.add(partial(self._begin, cycle), self.outbox.unanswered, cycle.scope)
 
-    def _begin(self, cycle: Cycle, app: App, cohort: int) -> None:
+    def _begin(self, cycle: Cycle, cohort: int) -> None:
         cycle.cohort = cohort
-        cycle.task = self.loop.create_task(cycle.run(app))
+        cycle.task = self.loop.create_task(cycle.run(self.app))
         self.tasks.add(cycle.task)
 
     def answered(self, cycle: Cycle) -> None:

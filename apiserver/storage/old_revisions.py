@@ -4,8 +4,8 @@ newest at which time, for GET /revisions: clients list past states by revision, 
 Several apiservers may share a store. One key holds the time of the last compaction, and the apiserver that manages to
 change it does the work. A full store cannot take that key, so there each apiserver does it.
 
-The store has no times, but each apiserver renews its Lease every ten seconds, and the store still has the old versions
-of these Leases. They are read when somebody asks; nothing is kept for it.
+The store has no times, but it still has the old versions of Leases. The controller manager renews its own at least
+three times a minute, apiservers only every five minutes. They are read when somebody asks; nothing is kept for it.
 """
 
 import contextlib
@@ -76,7 +76,9 @@ async def make_room(client: EtcdClient) -> None:
 
 
 PATH = "/revisions"
-LEASES = b"/registry/leases/kube-system/apiserver-"
+LEASES = b"/registry/leases/kube-system/"
+#: Others who keep a Lease there may have any clock.
+TRUSTED = (LEASES + b"apiserver-", LEASES + b"kube-controller-manager")
 #: More marks than this are thinned out: a slider has no more places.
 MAXIMUM_MARKS = 2000
 
@@ -96,7 +98,7 @@ async def marks(client: EtcdClient, now: float) -> list[Mark]:
         try:
             async with contextlib.aclosing(client.watch(LEASES, prefix_end(LEASES), start)) as watch:
                 async for changes in watch:
-                    for kv in changes:
+                    for kv in (kv for kv in changes if kv.key.startswith(TRUSTED)):
                         seen += 1
                         if seen % step == 0 and (mark := _mark(kv.value, kv.mod_revision)):
                             found.append(mark)

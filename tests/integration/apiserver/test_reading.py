@@ -5,6 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 from collections.abc import Iterator
+from datetime import UTC, datetime
 from typing import Any
 
 import httpx
@@ -223,6 +224,19 @@ def test_a_table_with_what_there_is_not(api: httpx.Client, namespace: str) -> No
     assert api.get(path, params={"includeObject": "Some"}).status_code == 200  # the request did not ask for a table
     fill(api, namespace, 1)
     assert api.get(path, params={"includeObject": "None"}, headers=table).json()["rows"][0]["object"] is None
+
+
+def test_each_renewal_of_the_controller_managers_lease_tells_the_time_of_a_revision(api: httpx.Client) -> None:
+    """The apiserver's own Lease is renewed too rarely for `--at -1m`."""
+    path, told = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", {}
+    for name in ("kube-controller-manager", "somebody"):
+        spec = {"renewTime": datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")}
+        made = api.post(path, json={"metadata": {"name": name}, "spec": spec}).raise_for_status().json()
+        told[name] = int(made["metadata"]["resourceVersion"])
+    revisions = [revision for _, revision in api.get("/revisions").json()["marks"][:-1]]
+    for name in told:
+        api.delete(f"{path}/{name}")
+    assert [name for name in told if told[name] in revisions] == ["kube-controller-manager"]
 
 
 def test_past_states_by_time_and_every_version_of_an_object(

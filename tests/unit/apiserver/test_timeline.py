@@ -29,7 +29,7 @@ class Store:
             events = []
             for revision in range(first, first + 1000):
                 value = orjson.dumps({"spec": {"renewTime": timestamps.format(10.0 * revision)}})
-                events.append(KeyValue(b"lease", value, revision))
+                events.append(KeyValue(old_revisions.TRUSTED[0], value, revision))
             yield events
 
 

@@ -6,7 +6,6 @@ The source is its folder pkg/internal/testing. CI has no Go.
 from __future__ import annotations
 
 import signal
-import socket
 import ssl
 import subprocess
 import time
@@ -17,6 +16,7 @@ from typing import Any
 import httpx
 
 from component_base.pki import CertificateAuthority, Usage
+from tests.integration.ports import free_port
 
 #: Enough for a very busy machine.
 POLL_SECONDS, START_SECONDS = 0.1, 60.0
@@ -116,13 +116,6 @@ class Environment:
         self.client.close()
         self.apiserver.stop()
         self.etcd.stop()
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        port: int = probe.getsockname()[1]
-        return port
 
 
 def is_healthy(url: str) -> bool:

@@ -16,7 +16,8 @@ import pytest
 
 from apimachinery import protobuf
 from component_base.pki import CertificateAuthority, Usage
-from tests.integration.solo.go_envtest import Environment, free_port, is_healthy
+from tests.integration.ports import free_port
+from tests.integration.solo.go_envtest import Environment, is_healthy
 from tests.waiting import eventually
 
 CONFIG_MAPS = "/api/v1/namespaces/{}/configmaps"

@@ -62,14 +62,15 @@ with tempfile.TemporaryDirectory() as folder:
     loop.run_until_complete(main(Path(folder)))
     os._exit(0)  # without waiting for tasks that run for ever
 """
-SIZE, ROUNDS = 40, 7
+#: The count goes up and down by some 500 blocks, and settles in six rounds. A block for each object must stand out.
+SIZE, ROUNDS = 40, 14
 
 
-@pytest.mark.timeout(300)  # 15 s of CPU time
+@pytest.mark.timeout(300)  # 30 s of CPU time
 def test_what_is_deleted_leaves_memory() -> None:
     command = [sys.executable, "-c", PROGRAM, *[str(SIZE)] * ROUNDS]
     found = subprocess.run(command, capture_output=True, text=True, check=True)
     blocks = list(map(int, found.stdout.split()))
-    warm = blocks[1:]
+    warm = blocks[5:]
     made = 4 * SIZE * len(warm[1:])  # nodes, pods, ConfigMaps, and what belongs to two applications
     assert warm[-1] - warm[0] < made, f"something is left of each object: {blocks}"

@@ -1,13 +1,14 @@
 """Linearizable reads waiting at this member: many callers share one round in which a majority confirms the leader.
 
 A caller can only use a round that starts after its call. So at most one round is running, and all calls that arrive
-meanwhile share the next one. If a round gets no answer, it is repeated under a new name; its answer then counts for the
-earlier callers, too.
+meanwhile share the next one. If a round gets no answer, it is repeated under a new number. It may only be slow, so
+any answer counts, for all who called before its round began.
 
 With `--lease-reads` a round that confirmed this member as leader is also a lease: until it ends, reads need no round.
 """
 
 import asyncio
+import bisect
 import heapq
 import struct
 from collections.abc import Callable
@@ -20,6 +21,8 @@ _CONTEXT = struct.Struct("<QQ")
 RETRY_SECONDS = 0.5
 
 Waiter = asyncio.Future[None]
+#: The number of the first round that can serve it, its deadline, and its waiter.
+_Caller = tuple[int, float, Waiter]
 
 
 class LeaderLease:
@@ -65,60 +68,57 @@ class ReadRounds:
         self._member_id = member_id
         self._number = first_number
         self._ask = ask
-        self._next: list[tuple[float, Waiter]] = []
-        self._current: list[tuple[float, Waiter]] = []
+        #: Callers without a confirmed round, oldest first.
+        self._waiting: list[_Caller] = []
         self._context = b""
         self._asked_at = 0.0
-        self._unapplied: list[tuple[int, int, list[tuple[float, Waiter]]]] = []
+        self._unapplied: list[tuple[int, int, list[_Caller]]] = []
 
     def join(self, now: float, deadline: float) -> Waiter:
         waiter: Waiter = asyncio.get_running_loop().create_future()
+        caller = (self._number + 1, deadline, waiter)
         if self._lease.holds(now):
             self._number += 1
-            heapq.heappush(self._unapplied, (self._lease.index, self._number, [(deadline, waiter)]))
+            heapq.heappush(self._unapplied, (self._lease.index, self._number, [caller]))
             return waiter
-        self._next.append((deadline, waiter))
-        if not self._current:
+        self._waiting.append(caller)
+        if len(self._waiting) == 1:
             self._start(now)
         return waiter
 
     def _start(self, now: float) -> None:
         self._number += 1
         context = _CONTEXT.pack(self._member_id, self._number)
-        self._context = context
         self._asked_at = now
         self._lease.asked(now)
-        joined, self._next = self._next, []
-        self._current += joined
-        if not self._ask(context):
-            self._context = b""
+        self._context = context if self._ask(context) else b""
 
     def confirmed(self, index: int, context: bytes, now: float) -> None:
         """A majority has confirmed the leader for this round; its reads may continue once `index` is applied."""
-        if context != self._context or not self._current:
-            return
-        self._lease.confirmed()
-        done, self._current = self._current, []
-        heapq.heappush(self._unapplied, (index, self._number, done))
-        if self._next:
-            self._start(now)
+        number = _CONTEXT.unpack(context)[1]
+        served = bisect.bisect_right(self._waiting, number, key=lambda caller: caller[0])
+        if served and number <= self._number:  # a higher number is from before a restart
+            heapq.heappush(self._unapplied, (index, number, self._waiting[:served]))
+            del self._waiting[:served]
+        if context == self._context:
+            self._lease.confirmed()
+            if self._waiting:
+                self._start(now)
 
     def applied(self, index: int) -> None:
         while self._unapplied and self._unapplied[0][0] <= index:
-            for _, waiter in heapq.heappop(self._unapplied)[2]:
+            for _, _, waiter in heapq.heappop(self._unapplied)[2]:
                 if not waiter.done():
                     waiter.set_result(None)
 
     def tick(self, now: float, refusal: Callable[[], EtcdError]) -> None:
         """Refuses callers that waited too long, and repeats the round for the others."""
-        groups = [self._next, self._current, *(group for _, _, group in self._unapplied)]
-        for group in groups:
-            for deadline, waiter in group:
+        for group in (self._waiting, *(group for _, _, group in self._unapplied)):
+            for _, deadline, waiter in group:
                 if deadline <= now and not waiter.done():
                     waiter.set_exception(refusal())
-        self._next = [item for item in self._next if not item[1].done()]
-        self._current = [item for item in self._current if not item[1].done()]
-        if (self._current or self._next) and (not self._context or now - self._asked_at >= RETRY_SECONDS):
+        self._waiting = [caller for caller in self._waiting if not caller[2].done()]
+        if self._waiting and (not self._context or now - self._asked_at >= RETRY_SECONDS):
             self._start(now)
 
     def fail(self, refusal: Callable[[], EtcdError]) -> None:

@@ -1,0 +1,55 @@
+"""Members whose network or disk is slow: requests take longer, but do not fail for it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+
+import pytest
+
+from etcd_raft.raft.messages import Message, MessageType
+from tests.unit.etcd_raft.members import Crew
+
+
+async def test_a_read_is_served_by_an_answer_that_comes_after_the_round_was_repeated(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async with Crew(3) as crew:
+        follower, carry, late = crew.follower(), crew.wires.carry, list[Message]()
+
+        def hold_answers(messages: Iterable[Message]) -> None:
+            for message in messages:
+                if message.kind is MessageType.READ_INDEX_RESPONSE:
+                    late.append(message)
+                else:
+                    carry([message])
+
+        monkeypatch.setattr(crew.wires, "carry", hold_answers)
+        first = asyncio.ensure_future(follower.read_index())
+        await crew.settle()
+        second = asyncio.ensure_future(follower.read_index())
+        await crew.pass_time(1.3)
+        assert len(late) == 3
+        carry(late[:1])
+        await crew.settle()
+        assert first.done()
+        assert not second.done(), "that round began before its call"
+        carry(late[1:2])
+        await crew.settle()
+        assert second.done()
+        await asyncio.gather(first, second)
+
+
+async def test_an_answer_for_an_earlier_run_of_a_member_serves_no_read() -> None:
+    async with Crew(3) as crew:
+        follower, leader = crew.follower(), crew.leader
+        crew.wires.cut = {leader.member_id}
+        read = asyncio.ensure_future(follower.read_index())
+        await crew.settle()
+        for number in (0, 2**63):
+            context = follower.member_id.to_bytes(8, "little") + number.to_bytes(8, "little")
+            kind = MessageType.READ_INDEX_RESPONSE
+            follower.deliver([Message(kind, follower.member_id, leader.member_id, leader.term, context=context)])
+        await crew.settle()
+        assert not read.done()
+        read.cancel()

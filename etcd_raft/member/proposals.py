@@ -172,7 +172,9 @@ class Proposals:
     def tick(self, now: float, refusal: Callable[[float], EtcdError]) -> None:
         """Refuses requests that waited too long; `refusal` gets the time since which they have waited."""
         self._last_forwarded = 0  # the message may have been lost
-        if now - self._forwarded_since > FORWARDED_SECONDS:
+        # While this member leads, they only wait for a disk, and their clients still wait for them.
+        patience = self._request_seconds if self._replica.role is Role.LEADER else FORWARDED_SECONDS
+        if now - self._forwarded_since > patience:
             self._forwarded = []
         self._settle(now, refusal)
         expired = itertools.takewhile(lambda item: item[1][0] + self._request_seconds <= now, self._waiting.items())
@@ -182,7 +184,7 @@ class Proposals:
         """Refuse what was lost with an earlier leader, instead of letting its client wait for the whole time-out.
 
         Once an entry of a later term is applied here, entries of the earlier term cannot follow. Only a member that was
-        asked to forward a request may still hold it, for FORWARDED_SECONDS. After that it is lost.
+        asked to forward a request may still hold it, for FORWARDED_SECONDS unless it leads. Then it counts as lost.
         """
         past = [term for term in self._sent if term < self._replica.applied_term]
         if not past:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable
+import threading
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
 
 import pytest
 
+from etcd_raft.member.node import RaftNode
 from etcd_raft.raft.messages import Message, MessageType
 from tests.unit.etcd_raft.members import Crew
 
@@ -53,3 +56,35 @@ async def test_an_answer_for_an_earlier_run_of_a_member_serves_no_read() -> None
         await crew.settle()
         assert not read.done()
         read.cancel()
+
+
+@contextmanager
+def stalled_disk(crew: Crew, node: RaftNode) -> Iterator[None]:
+    """The member's next write of its log, on the thread for slow disks, does not end before this block."""
+    may_go_on, is_busy = threading.Event(), crew._is_busy
+
+    def stall(kind: str) -> None:
+        assert may_go_on.wait(60)
+
+    for in_loop in (True, False):
+        node._disk.pace.took(100.0, in_loop)
+    crew.disks[node.member_id].before = stall
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(crew, "_is_busy", lambda other: other is not node and is_busy(other))
+        try:
+            yield
+        finally:
+            may_go_on.set()
+
+
+async def test_writes_through_a_follower_outlast_a_slow_sync_of_the_leader() -> None:
+    async with Crew(3) as crew:
+        leader, follower = crew.leader, crew.follower()
+        with stalled_disk(crew, leader):
+            own = asyncio.ensure_future(leader.propose(b"own"))
+            await crew.settle()
+            forwarded = asyncio.ensure_future(follower.propose(b"forwarded"))
+            await crew.pass_time(1.5)
+        await crew.pass_time(0.5)
+        assert crew.machines[follower.member_id].lines == [b"own", b"forwarded"]
+        assert (await own, await forwarded) == (1, 2)

@@ -65,6 +65,8 @@ class LogDisk:
         self._clock = clock
         self._thread = ThreadPoolExecutor(1, thread_name_prefix="wal")
         self._jobs = 0
+        #: When the other thread last got work.
+        self.asked_at = 0.0
         self.pace = DiskPace()
 
     @property
@@ -118,6 +120,7 @@ class LogDisk:
 
     def _submit(self, work: Callable[[], None]) -> Awaitable[None]:
         self._jobs += 1
+        self.asked_at = self._clock.monotonic()
         done = asyncio.get_running_loop().run_in_executor(self._thread, work)
         done.add_done_callback(self._ended)
         return done

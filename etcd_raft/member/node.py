@@ -138,6 +138,8 @@ class RaftNode:
                 self._raw.tick()
             self._look_for_the_others()
             now = self._clock.monotonic()
+            if self.is_leader and self._disk.is_busy and now - self._disk.asked_at > self._options.request_seconds / 2:
+                self._raw.transfer_leader(self._heir())  # heartbeats go on, so nobody else notices a disk that hangs
             self._proposals.tick(now, self._timeout)
             self._reads.tick(now, self._timeout)
             self._publish(now)
@@ -476,16 +478,17 @@ class RaftNode:
 
     async def hand_over(self) -> None:
         """Before a planned stop: transfers the leadership, so that clients notice no election."""
-        raft = self._raw
-        others = {
-            m: p.match for m, p in raft.progress.items() if m != self.member_id and m in raft.configuration.voters
-        }
-        if self.is_leader and others and not self._failure:
+        if (heir := self._heir()) and not self._failure:
             try:
                 async with asyncio.timeout(1.0):
-                    await self.transfer_leader(max(others, key=others.__getitem__))
+                    await self.transfer_leader(heir)
             except (EtcdError, TimeoutError):
                 log.info("no other member took over the lead; the cluster elects one")
+
+    def _heir(self) -> int:
+        """The other voter with the most of the log; 0 if there is none, or if this member does not lead."""
+        others = {m: p.match for m, p in self._raw.progress.items() if m != self.member_id and not p.is_learner}
+        return max(others, key=others.__getitem__, default=0)
 
     # -- Status
 

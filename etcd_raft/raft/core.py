@@ -161,6 +161,11 @@ class Raft:
         self.election_elapsed += 1
         if self.election_elapsed >= self.election_timeout and self.is_promotable():
             self.election_elapsed = 0
+            self.campaign()
+
+    def campaign(self) -> None:
+        """Starts an election, also before the time-out."""
+        if self.role is not Role.LEADER and self.is_promotable():
             voting.campaign(self, voting.Campaign.PRE_VOTE if self.config.pre_vote else voting.Campaign.VOTE)
 
     def trim_log(self) -> None:

@@ -8,7 +8,7 @@ advance(ready)                            it is done
 
 from collections.abc import Sequence
 
-from etcd_raft.raft import leading, voting
+from etcd_raft.raft import leading
 from etcd_raft.raft.core import Raft, RaftConfig, RandomSource
 from etcd_raft.raft.log import RaftLog
 from etcd_raft.raft.membership import Change, encode_change
@@ -41,12 +41,6 @@ class RawNode(Raft):
         self._outstanding: Ready | None = None
 
     # -- Inputs
-
-    def campaign(self) -> None:
-        """Starts an election without waiting for the time-out."""
-        if self.role is not Role.LEADER and self.is_promotable():
-            pre_vote = self.config.pre_vote
-            voting.campaign(self, voting.Campaign.PRE_VOTE if pre_vote else voting.Campaign.VOTE)
 
     def propose_change(self, change: Change, kind: EntryKind = EntryKind.MEMBERSHIP) -> bool:
         return self.propose([(encode_change(change), kind)])
@@ -96,7 +90,6 @@ class RawNode(Raft):
         if not self.has_ready():
             return None
         log = self.log
-        leading.broadcast_if_due(self)
         entries = log.unstable()
         committed = log.next_committed(self.config.max_apply_bytes)
         # Before a new configuration is used, its commit index must be durable, so that it cannot be forgotten.
@@ -104,7 +97,7 @@ class RawNode(Raft):
         has_new_vote = (self.term, self.vote) != (self.persisted.term, self.persisted.vote)
         must_sync = bool(entries) or has_new_vote or alters_membership or log.pending_snapshot is not None
         ready = Ready(
-            messages=tuple(self.messages),
+            messages=self.take_messages(),
             snapshot=log.pending_snapshot,
             # A commit index alone is not worth a write: after a restart the leader sends it again.
             hard_state=HardState(self.term, self.vote, log.committed) if must_sync else None,
@@ -112,11 +105,9 @@ class RawNode(Raft):
             must_sync=must_sync,
             messages_after_persist=tuple(self.dependent_messages),
             committed=committed,
-            read_states=tuple(self.read_states),
+            read_states=self.take_read_states(),
         )
-        self.messages.clear()
         self.dependent_messages.clear()
-        self.read_states.clear()
         if committed:
             log.applying = committed[-1].index
         self._outstanding = ready

@@ -88,3 +88,22 @@ async def test_writes_through_a_follower_outlast_a_slow_sync_of_the_leader() -> 
         await crew.pass_time(0.5)
         assert crew.machines[follower.member_id].lines == [b"own", b"forwarded"]
         assert (await own, await forwarded) == (1, 2)
+
+
+async def test_a_leader_whose_disk_hangs_hands_the_lead_over() -> None:
+    """Its heartbeats do not wait for the disk, so the others would never elect another one."""
+    async with Crew(3) as crew:
+        hanging, follower = crew.leader, crew.follower()
+        with stalled_disk(crew, hanging):
+            own = asyncio.ensure_future(hanging.propose(b"own"))
+            await crew.pass_time(2.0)
+            assert crew.leader is hanging, "a slow sync is no reason"
+            await crew.pass_time(4.0)
+            assert crew.leader is not hanging
+            term = crew.leader.term
+            own.cancel()
+            await crew.pass_time(10.0)
+            assert await follower.propose(b"later") == 2
+        await crew.pass_time(1.0)
+        assert crew.machines[hanging.member_id].lines == [b"own", b"later"]
+        assert crew.leader.term == term

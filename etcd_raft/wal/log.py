@@ -231,7 +231,9 @@ class WriteAheadLog:
         if self._fs.read_at(path, self._offset, size - self._offset).strip(b"\0"):
             self._file.truncate(self._offset)
             self._file.truncate(max(size, self._segment_bytes))
-            self._file.sync()
+        # A process that was killed may have left its last frame or segment only in the kernel's cache.
+        self._file.sync()
+        self._fs.sync_directory(self._directory)
 
     # -- Appending
 

@@ -234,7 +234,7 @@ def test_without_syncs_nobody_waits_for_the_disk(tmp_path: os.PathLike[str], mon
     log = WriteAheadLog.create(DiskFileSystem(syncs=False), os.path.join(tmp_path, "wal"), ME, 8192)
     log.append(HardState(1, 0, 1), [entry(1)])
     log.close()
-    assert len(WriteAheadLog.open(DiskFileSystem(), os.path.join(tmp_path, "wal"), 8192)[1].entries) == 1
+    assert len(WriteAheadLog.open(DiskFileSystem(syncs=False), os.path.join(tmp_path, "wal"), 8192)[1].entries) == 1
 
 
 def test_a_file_closed_twice_closes_nobody_elses(tmp_path: os.PathLike[str]) -> None:
@@ -259,3 +259,26 @@ def test_a_finished_snapshot_cannot_be_given_up(tmp_path: os.PathLike[str]) -> N
     file = writer.finish()
     writer.abort()
     assert list(store.chunks(file)) == [b"state"]
+
+
+@pytest.mark.parametrize("killed_at", ["sync", "sync_directory"])
+def test_what_a_start_has_found_survives_a_power_cut(killed_at: str) -> None:
+    """A killed process leaves its last change in the kernel's cache. The next one tells the leader that it has it."""
+
+    def kill(kind: str) -> None:
+        if kind == killed_at:
+            raise OSError("killed")
+
+    for seed in range(10):
+        disk = SimulatedDisk()
+        log = new_log(disk, 1024)
+        log.append(None, [entry(1, data=bytes(2000 if killed_at == "sync_directory" else 1))])
+        disk.before = kill
+        with pytest.raises(OSError, match="killed"):
+            log.append(None, [entry(2)])
+        disk.before = None
+        log, found = WriteAheadLog.open(disk, "/wal", 1024)
+        if len(found.entries) == 1:
+            log.append(None, [entry(2)])
+        disk.crash(seeded(seed))
+        assert len(WriteAheadLog.open(disk, "/wal", 1024)[1].entries) == 2

@@ -55,10 +55,10 @@ class SnapshotWriter:
         self._temporary = f"{self._path}.{origin}.tmp"
         self._file: File = filesystem.create(self._temporary)
         encoded = msgspec.msgpack.encode(header)
-        start = MAGIC + _U32.pack(len(encoded)) + encoded + _U32.pack(zlib.crc32(encoded))
-        self._file.write_at(0, start)
+        #: Written by `finish`: if a write failed here, nobody could call `abort`.
+        self._start = MAGIC + _U32.pack(len(encoded)) + encoded + _U32.pack(zlib.crc32(encoded))
         self._header = header
-        self._body = self._offset = len(start)
+        self._offset = len(self._start)
         self._crc = 0
 
     def write(self, chunk: bytes) -> None:
@@ -71,12 +71,12 @@ class SnapshotWriter:
 
     def finish(self) -> SnapshotFile:
         self._file.write_at(self._offset, _CHUNK.pack(0, self._crc))
-        self._offset += _CHUNK.size
+        self._file.write_at(0, self._start)
         self._file.sync()
         self._file.close()
         self._fs.rename(self._temporary, self._path)
         self._fs.sync_directory(self._directory)
-        return SnapshotFile(self._path, self._header, self._body, self._offset)
+        return SnapshotFile(self._path, self._header, len(self._start), self._offset + _CHUNK.size)
 
     def abort(self) -> None:
         """Does nothing if the file is finished."""

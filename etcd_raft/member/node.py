@@ -143,7 +143,7 @@ class RaftNode:
             self._proposals.tick(now, self._timeout)
             self._reads.tick(now, self._timeout)
             self._publish(now)
-            if self._snapshotter.is_due():
+            if self._snapshotter.tick():
                 self._tasks.create_task(self._snapshotter.write(), name="snapshot")
             self._dispatch()
             if self._raw.has_ready() or self._proposals.has_unsubmitted:

@@ -14,6 +14,9 @@ from etcd_raft.member.replica import Replica
 
 log = logging.getLogger(__name__)
 
+#: The pause after a snapshot that could not be written.
+RETRY_TICKS = 50
+
 
 @dataclass(frozen=True, slots=True)
 class SnapshotPolicy:
@@ -44,19 +47,19 @@ class Snapshotter:
         self._on_disk = on_disk
         self._base_index = replica.applied_index
         self._turn = asyncio.Lock()
+        self._pause = 0
 
     @property
     def is_running(self) -> bool:
         return self._turn.locked()
 
-    def is_due(self) -> bool:
+    def tick(self) -> bool:
+        """Whether a snapshot is due. One that a follower needs waits for no new entries: they may need its vote."""
         replica = self._replica
-        base = max(self._base_index, replica.snapshot_index)
-        entries = replica.applied_index - base
-        if self.is_running or not entries:
-            return False
-        size = replica.snapshot_bytes
-        return replica.raw.wants_snapshot or self._policy.is_due(entries, replica.bytes_since_snapshot, size)
+        self._pause -= 1
+        entries = replica.applied_index - max(self._base_index, replica.snapshot_index)
+        is_due = entries > 0 and self._policy.is_due(entries, replica.bytes_since_snapshot, replica.snapshot_bytes)
+        return (is_due or replica.raw.wants_snapshot) and not self.is_running and self._pause <= 0
 
     async def write(self) -> str:
         """Writes one snapshot. Returns why it could not: the old one stays valid, and the next try follows later."""
@@ -66,6 +69,7 @@ class Snapshotter:
                     await self._write()
             except OSError as problem:
                 log.error("cannot write a snapshot, the log keeps growing meanwhile: %s", problem)
+                self._pause = RETRY_TICKS
                 return str(problem)
         return ""
 

@@ -7,6 +7,8 @@ import errno
 import pytest
 
 from etcd_raft.ports import EtcdError
+from etcd_raft.raft.core import HANDLERS
+from etcd_raft.raft.messages import Message, MessageType, Role
 from tests.unit.etcd_raft.members import Crew
 
 
@@ -21,3 +23,31 @@ async def test_a_snapshot_without_room_leaves_no_file_behind() -> None:
         with pytest.raises(EtcdError, match="No space left"):
             await crew.leader.write_snapshot()
         assert crew.disks[1].list("/data/member/snap") == []
+
+
+async def test_a_snapshot_that_a_new_member_needs_is_tried_again_although_nothing_is_written(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Nothing can be written before the second voter has caught up."""
+    async with Crew(1) as crew:
+        leader, tries = crew.leader, list[str]()
+        for _ in range(20):
+            await leader.propose(bytes(10_000))
+        await crew.pass_time(2.0)
+        assert leader._raw.log.has_gap
+
+        def refuse_new_files(kind: str) -> None:
+            if kind == "create":
+                tries.append(kind)
+                no_room()
+
+        added = await leader.add_member(["http://m2:1"])
+        crew.disks[1].before = refuse_new_files
+        crew.start(added.id, join=True)
+        await crew.pass_time(3.0)
+        assert len(tries) == 1, "not at each tick"
+        crew.disks[1].before = None
+        offered = list[Message]()  # these wires carry no files
+        monkeypatch.setitem(HANDLERS[Role.FOLLOWER], MessageType.SNAPSHOT, lambda _, message: offered.append(message))
+        await crew.pass_time(10.0)
+        assert offered

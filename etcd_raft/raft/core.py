@@ -14,7 +14,7 @@ from typing import Protocol
 
 from etcd_raft.raft import following, leading, voting
 from etcd_raft.raft.log import RaftLog
-from etcd_raft.raft.membership import Change, Configuration, changed
+from etcd_raft.raft.membership import Change, changed
 from etcd_raft.raft.messages import NOBODY, EntryKind, HardState, LogEntry, Message, MessageType, ReadState, Role
 from etcd_raft.raft.progress import Progress
 from etcd_raft.raft.reading import ReadQueue
@@ -293,10 +293,7 @@ class Raft:
 
     def apply_change(self, change: Change) -> None:
         """Applies a committed membership change."""
-        self.adopt(changed(self.configuration, change))
-
-    def adopt(self, configuration: Configuration) -> None:
-        self.configuration = configuration
+        configuration = self.configuration = changed(self.configuration, change)
         if self.role is not Role.LEADER:
             return
         if self.id not in configuration.voters:

@@ -60,7 +60,6 @@ def handle_snapshot(raft: Raft, message: Message) -> None:
             log.commit_to(snapshot.index)
         else:
             log.restore(snapshot)
-            raft.adopt(snapshot.configuration)
     raft.send(Message(MessageType.APPEND_RESPONSE, message.sender, raft.id, raft.term, index=log.committed))
 
 

@@ -139,6 +139,7 @@ class RawNode(Raft):
             if log.pending_snapshot is ready.snapshot:
                 log.pending_snapshot = None
             log.applied = max(log.applied, ready.snapshot.index)
+            self.configuration = ready.snapshot.configuration  # only now: older changes were still being applied
         if ready.committed:
             log.applied = max(log.applied, ready.committed[-1].index)
         if ready.entries:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from etcd_raft.raft.membership import Change, ChangeKind, Configuration, MembershipError, changed
-from etcd_raft.raft.messages import Role
+from etcd_raft.raft.membership import Change, ChangeKind, Configuration, MembershipError, changed, encode_change
+from etcd_raft.raft.messages import EntryKind, LogEntry, Message, MessageType, Role, SnapshotMeta
 from tests.unit.etcd_raft.network import Network, founded, trio
 
 
@@ -100,3 +100,22 @@ def test_senseless_changes_are_refused() -> None:
         with pytest.raises(MembershipError):
             changed(one, change)
     assert changed(one, Change(ChangeKind.REMOVE, 9)) == one
+
+
+def test_a_change_that_waited_for_the_disk_does_not_undo_a_later_snapshot() -> None:
+    """Member 4 was added and removed again while this follower wrote its log."""
+    follower, added = founded(2, (1, 2, 3)), Change(ChangeKind.ADD_VOTER, 4)
+    net = Network(follower)
+    entry = LogEntry(2, 1, encode_change(added), EntryKind.MEMBERSHIP)
+    follower.step(Message(MessageType.APPEND, 2, 1, 1, 1, 1, (entry,), commit=1))
+    net.settle()
+    follower.step(Message(MessageType.HEARTBEAT, 2, 1, 1, commit=2))
+    waiting = follower.ready()
+    assert waiting is not None
+    assert waiting.committed == (entry,)
+    later = SnapshotMeta(9000, 1, Configuration(frozenset({1, 2, 3})))
+    follower.step(Message(MessageType.SNAPSHOT, 2, 1, 1, snapshot=later))
+    follower.apply_change(added)
+    follower.advance(waiting)
+    net.settle()
+    assert follower.configuration == later.configuration

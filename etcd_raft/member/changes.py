@@ -10,7 +10,6 @@ from component_base.rpc import Code
 from etcd_raft.member import roster as words_of
 from etcd_raft.member.replica import Replica
 from etcd_raft.ports import EtcdError, Member, precondition, unavailable
-from etcd_raft.raft.messages import Role
 from etcd_raft.raft.quorum import quorum_size
 
 NOT_ENOUGH_STARTED = "re-configuration failed due to not enough started members"
@@ -62,10 +61,6 @@ def check_remove(members: Sequence[Member], member_id: int, answering: Collectio
 
 def check_promote(replica: Replica, member_id: int) -> None:
     """Called on the leader: the learner must have caught up."""
-    if replica.role is not Role.LEADER:
-        return
     progress = replica.raw.progress.get(member_id)
-    if progress is not None and progress.is_learner:
-        own = replica.raw.log.committed
-        if progress.match < own * READY_SHARE:
-            raise precondition(NOT_IN_SYNC)
+    if progress is not None and progress.is_learner and progress.match < replica.raw.log.committed * READY_SHARE:
+        raise precondition(NOT_IN_SYNC)

@@ -440,7 +440,9 @@ class RaftNode:
 
     async def promote_member(self, member_id: int) -> None:
         self._check_running()
-        if self.leader_id not in (0, self.member_id):
+        if not self.leader_id:
+            raise unavailable("no leader")
+        if not self.is_leader:
             await self._transport.promote(self.leader_id, member_id)
             return
         changes.check_promote(self._replica, member_id)

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 import pytest
 
 from etcd_raft.member.node import RaftNode
+from etcd_raft.ports import EtcdError
 from etcd_raft.raft.messages import Message, MessageType
 from tests.unit.etcd_raft.members import Crew
 
@@ -107,3 +108,18 @@ async def test_a_leader_whose_disk_hangs_hands_the_lead_over() -> None:
         await crew.pass_time(1.0)
         assert crew.machines[hanging.member_id].lines == [b"own", b"later"]
         assert crew.leader.term == term
+
+
+async def test_a_learner_that_is_behind_gets_no_vote_during_an_election() -> None:
+    """Only a leader knows how far it has come."""
+    async with Crew(3) as crew:
+        follower = crew.follower()
+        learner = await crew.leader.add_member(["http://m9:1"], is_learner=True)
+        await crew.settle()
+        follower.peer_unreachable(follower.leader_id)
+        assert follower.leader_id == 0
+        asked = asyncio.ensure_future(follower.promote_member(learner.id))
+        await crew.pass_time(3.0)
+        assert [member.id for member in crew.leader.members() if member.is_learner] == [learner.id]
+        with pytest.raises(EtcdError, match="no leader"):
+            await asked

@@ -215,7 +215,7 @@ class _Peer:
         self._sent_at: deque[tuple[int, float]] = deque(maxlen=4096)
         #: Problems that were logged since the connection last worked, so that each is logged only once.
         self._complaints: set[str] = set()
-        self._snapshots: set[asyncio.Task[None]] = set()
+        self._snapshots: set[asyncio.Task[bool]] = set()
         self.task = spawn(self._run(), f"peer-{member:x}")
 
     def send(self, message: Message) -> None:
@@ -223,7 +223,7 @@ class _Peer:
         if message.kind is MessageType.SNAPSHOT:
             task = spawn(self._send_snapshot(message), f"snapshot-to-{self._member:x}")
             self._snapshots.add(task)
-            task.add_done_callback(self._snapshots.discard)
+            task.add_done_callback(self._snapshot_ended)
         elif not self._outbox.put(wire.encode(message)):
             self._fail()
 
@@ -358,15 +358,20 @@ class _Peer:
 
     # -- Snapshots
 
-    async def _send_snapshot(self, message: Message) -> None:
-        arrived = False
+    def _snapshot_ended(self, task: asyncio.Task[bool]) -> None:
+        """Also called for a task that was cancelled before it began: the leader waits for this report."""
+        self._snapshots.discard(task)
+        arrived = not task.cancelled() and task.exception() is None and task.result()
+        self._transport.listener.snapshot_sent(self._member, arrived)
+
+    async def _send_snapshot(self, message: Message) -> bool:
         assert message.snapshot is not None
         channel = self.connect(self.url)
         try:
             file = await asyncio.to_thread(self._transport.source.find_snapshot, message.snapshot)
             if file is None:
                 log.warning("the snapshot that member %x needs is gone; a newer one follows", self._member)
-                return
+                return False
             first = peer_pb2.SnapshotPart(
                 cluster_id=self._transport.cluster_id,
                 sender=self._transport.member_id,
@@ -376,10 +381,10 @@ class _Peer:
             )
             parts = parts_of(first, self._transport.source.chunks(file))
             await channel.unary(PEER, "InstallSnapshot", parts, timeout=SNAPSHOT_SECONDS)
-            arrived = True
             log.info("member %x has taken a snapshot of %d bytes", self._member, file.size)
+            return True
         except (RpcError, OSError, CorruptionError) as problem:
             log.warning("cannot send a snapshot to member %x: %s", self._member, problem)
+            return False
         finally:
-            self._transport.listener.snapshot_sent(self._member, arrived)
             channel.close_now()

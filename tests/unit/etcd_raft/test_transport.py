@@ -254,6 +254,15 @@ async def test_a_snapshot_that_is_gone_is_reported() -> None:
         assert pair.sender.snapshots == [(2, False)]
 
 
+async def test_a_snapshot_for_an_address_that_changes_at_once_is_reported() -> None:
+    """Until then the leader sends that member nothing."""
+    async with Pair() as pair:
+        pair.transport.send([Message(MessageType.SNAPSHOT, 2, 1, 3, snapshot=SnapshotMeta(50, 3))])
+        pair.transport.set_peers([Member(2, "b", (f"http://localhost:{pair.port}",), ())])
+        await until(lambda: pair.transport.is_connected(2))
+        assert pair.sender.snapshots == [(2, False)]
+
+
 async def test_promotions_reach_the_leader() -> None:
     async with Pair() as pair:
         await pair.transport.promote(2, 0xABC)

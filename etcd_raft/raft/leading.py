@@ -141,7 +141,10 @@ def handle_append_response(raft: Raft, message: Message) -> None:
     was_paused = progress.is_paused()
     is_news = progress.acknowledged(message.index)
     if is_news or (progress.match == message.index and progress.state is ProgressState.PROBE):
-        _advance_state(raft, message.sender, message.index)
+        has_snapshot = progress.state is ProgressState.SNAPSHOT and progress.match + 1 >= raft.log.first
+        if has_snapshot or progress.state is ProgressState.PROBE:
+            progress.become_replicate()
+        progress.free_inflight(message.index)
         has_moved = progress.match > raft.log.committed and commit_and_broadcast(raft)
         if not has_moved and was_paused:
             send_append(raft, message.sender, even_if_empty=True)
@@ -149,18 +152,6 @@ def handle_append_response(raft: Raft, message: Message) -> None:
             pass  # sends several messages if the missing entries exceed the size of one
     if message.sender == raft.transferee and progress.match == raft.log.last_index:
         raft.send(Message(MessageType.TIMEOUT_NOW, message.sender, raft.id, raft.term))
-
-
-def _advance_state(raft: Raft, member: int, index: int) -> None:
-    progress = raft.progress[member]
-    if progress.state is ProgressState.PROBE:
-        progress.become_replicate()
-    elif progress.state is ProgressState.SNAPSHOT:
-        if progress.match + 1 >= raft.log.first:
-            progress.become_probe()
-            progress.become_replicate()
-    else:
-        progress.free_inflight(index)
 
 
 def handle_heartbeat_response(raft: Raft, message: Message) -> None:

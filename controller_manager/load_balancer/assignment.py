@@ -131,7 +131,7 @@ def from_pool(
     has them. `named`: addresses that Services have in `externalIPs`, and the keys of these. A load balancer that has
     one keeps it.
     """
-    owners = dict(used)
+    owners = {address: f"Service {wish.key}" for wish in reversed(asked) for address in wish.present} | used
     verdicts: dict[str, AddressAssignment] = {}
     for wish in asked:
         owner_of = partial(_owner, wish=wish, owners=owners, named=named)
@@ -152,7 +152,8 @@ def from_pool(
 def _owner(address: str, wish: AddressRequest, owners: Mapping[str, str], named: Mapping[str, Set[str]]) -> str:
     """Who keeps this load balancer from having the address; "" if nobody does."""
     others = named.get(address, set()) - {wish.key} if address not in wish.present else set()
-    return owners.get(address) or (f"Service {min(others)}" if others else "")
+    owner = owners.get(address) or (f"Service {min(others)}" if others else "")
+    return "" if owner == f"Service {wish.key}" else owner
 
 
 def _choose(wish: AddressRequest, family: str, pool: Pool, owner_of: Callable[[str], str]) -> tuple[str, str]:

@@ -376,3 +376,15 @@ def test_an_odd_service_keeps_no_address_from_others(monkeypatch: pytest.MonkeyP
     world.service("web")
     assert world.addresses("web") == ["192.0.2.1", "192.0.2.2"]
     assert world.controller.reconcile(ALL, 0.0).requeue_after, "the odd one is tried again"
+
+
+@pytest.mark.parametrize("wish", [{"loadBalancerIP": "2001:db8::1"}, {}])
+def test_an_older_service_takes_no_address_of_the_pool_from_a_younger_one(wish: dict[str, str]) -> None:
+    world = Balanced("192.0.2.5", "2001:db8::/126")
+    world.service("first")
+    assert world.addresses("first") == ["192.0.2.5"]
+    world.service("second", ipFamilies=["IPv6"])
+    assert world.addresses("second") == ["2001:db8::1"]
+    world.change(SERVICES, "first", ipFamilies=["IPv4", "IPv6"], **wish)
+    assert world.addresses("second") == ["2001:db8::1"]
+    assert world.addresses("first") == (["192.0.2.5"] if wish else ["192.0.2.5", "2001:db8::2"])

@@ -64,7 +64,7 @@ class Claims:
 
     at: dict[tuple[str, Port], str] = field(default_factory=dict)
     on_nodes: dict[Port, str] = field(default_factory=dict)
-    #: What this decision has given to load balancers.
+    #: What load balancers have by their status, or get in this decision.
     given: dict[tuple[str, Port], str] = field(default_factory=dict)
 
     def outside(self, address: str, port: Port, key: str) -> str:
@@ -121,7 +121,7 @@ def _holder(wish: AddressRequest, host: Host, port: Port, claims: Claims) -> str
     other = claims.given.get((host.address, port), "")
     if not other and host.address not in wish.present:
         other = claims.outside(host.address, port, wish.key)
-    return f"Service {other}" if other else host_ports.holder(host.notes.get(port, ""))
+    return f"Service {other}" if other not in ("", wish.key) else host_ports.holder(host.notes.get(port, ""))
 
 
 def from_pool(

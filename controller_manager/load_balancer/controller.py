@@ -80,7 +80,7 @@ class LoadBalancerController(Controller):
         hosts = [host for of_node in found.values() for host in of_node]
         if self._pool is None:
             wishes, verdicts = assignment.bounded(wishes)
-            claims = self._claims(wishes, hosts)
+            claims = self._claims(first, wishes, hosts)
             verdicts |= {wish.key: assignment.on_nodes(wish, hosts, claims) for wish in wishes}
         else:
             verdicts = assignment.from_pool(wishes, hosts, self._pool, *self._used(self._pool))
@@ -114,9 +114,13 @@ class LoadBalancerController(Controller):
                 named.setdefault(pool.find(address), set()).add(service.metadata.key)
         return nodes, named
 
-    def _claims(self, wishes: Iterable[AddressRequest], hosts: Iterable[Host]) -> Claims:
-        """What Services have by their node ports and external addresses."""
+    def _claims(self, ours: list[Service], wishes: Iterable[AddressRequest], hosts: Iterable[Host]) -> Claims:
+        """What Services have as load balancers, and by their node ports and external addresses."""
         claims = Claims()
+        for service in reversed(ours):
+            shown = service.status.loadBalancer.ingress
+            ports = [(port.protocol.lower(), port.port) for one in shown for port in one.ports or ()]
+            claims.given |= {(one.ip, port): service.metadata.key for one in shown for port in ports}
         for port in {port for wish in wishes for port in wish.ports}:
             for service in self._services.indexed("outside", f"{port[0]}-{port[1]}"):
                 claims.on_nodes[port] = service.metadata.key
@@ -151,7 +155,6 @@ class LoadBalancerController(Controller):
         balancer = {"ingress": msgspec.to_builtins(ingress) or None}
         status_now = {"loadBalancer": balancer, "conditions": to_json(conditions)}
         body = {"metadata": metadata, "status": status_now}
-        path = f"/api/v1/namespaces/{meta.namespace}/services/{meta.name}/status"
         reference = reference_to("v1", "Service", meta)
         events: list[Action] = []
         if verdict.addresses and not is_settled:
@@ -161,7 +164,7 @@ class LoadBalancerController(Controller):
             events.append(Event(reference, "Normal", WAITING, f"Ensuring load balancer: {text}"))
         if verdict.complaint and verdict.complaint != complaint(service):
             events.append(Event(reference, "Warning", FAILED, f"Error syncing load balancer: {verdict.complaint}"))
-        return [[Patch(path, body, MERGE)], events]
+        return [[Patch(f"{meta.path('/api/v1/services')}/status", body, MERGE)], events]
 
 
 def complaint(service: Service) -> str:

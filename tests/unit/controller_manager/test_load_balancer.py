@@ -388,3 +388,15 @@ def test_an_older_service_takes_no_address_of_the_pool_from_a_younger_one(wish: 
     world.change(SERVICES, "first", ipFamilies=["IPv4", "IPv6"], **wish)
     assert world.addresses("second") == ["2001:db8::1"]
     assert world.addresses("first") == (["192.0.2.5"] if wish else ["192.0.2.5", "2001:db8::2"])
+
+
+def test_an_older_load_balancer_cannot_add_a_port_that_a_younger_one_has() -> None:
+    world = Balanced(nodes="a")
+    world.service("first")
+    world.service("second", port=81)
+    assert (world.addresses("first"), world.addresses("second")) == (["192.0.2.1"], ["192.0.2.1"])
+    world.change(SERVICES, "first", ports=[{"port": port, "protocol": "TCP"} for port in (80, 81)])
+    assert (world.addresses("first"), world.addresses("second")) == ([], ["192.0.2.1"])
+    assert world.events[-1][1].endswith("port 81/TCP of node a is used by Service x/second")
+    world.change(SERVICES, "second", ports=[{"port": 82, "protocol": "TCP"}])
+    assert (world.addresses("first"), world.addresses("second")) == (["192.0.2.1"], ["192.0.2.1"])

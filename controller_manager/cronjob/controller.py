@@ -95,8 +95,10 @@ class _Round:
         if found.metadata.deletionTimestamp is None:
             owed = self.owed()
             again = owed.again
-            if owed.at is not None and self._may_start(owed.at):
-                work = self._start(owed.at)
+            # The Job is there already if the status could not be written after its creation.
+            made = {job.metadata.name for job in self.children if job.metadata.deletionTimestamp is None}
+            if owed.at is not None and (self._name(owed.at) in made or self._may_start(owed.at)):
+                work = [] if self._name(owed.at) in made else self._start(owed.at)
                 self.status = msgspec.structs.replace(self.status, lastScheduleTime=timestamps.format(owed.at))
         if self.status != found.status:
             body = msgspec.to_builtins(self.status)

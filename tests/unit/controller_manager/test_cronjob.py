@@ -242,3 +242,15 @@ async def test_a_host_that_has_slept_makes_up_for_what_it_missed_at_once() -> No
         clock.set(NOW + 8 * HOUR)
     controlling.cancel()
     await asyncio.wait([controlling])
+
+
+def test_a_job_runs_once_although_the_status_could_not_be_written_after_its_creation() -> None:
+    crons = Crons()
+    plan = crons.controller.reconcile(KEY, crons.now)
+    crons.change(CRONS, "report", failedJobsHistoryLimit=2)  # so the write of the status has a conflict
+    crons.carry_out(plan)
+    crons.round()
+    assert crons.state.get("lastScheduleTime") == "2027-01-15T08:00:00Z"
+    crons.drop(JOBS, crons.made[0])  # by a user, or by ttlSecondsAfterFinished
+    crons.round()
+    assert len(crons.made) == 1

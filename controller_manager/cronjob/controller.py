@@ -104,7 +104,8 @@ class _Round:
             body = msgspec.to_builtins(self.status)
             body["active"] = body["active"] or None
             work.append([merge_status(found.metadata.path(COLLECTION), body, found.metadata.resourceVersion)])
-        return Plan([*work, self.events, self.removals], again)
+        # If a quota refuses the new Job, the old ones must go nevertheless.
+        return Plan(requeue_after=again, apart=[[*work, self.events], [self.removals]])
 
     def _note(self, type: str, reason: str, message: str) -> None:
         self.events.append(Event(self.owner.event_reference(), type, reason, message))

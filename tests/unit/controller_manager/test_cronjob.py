@@ -254,3 +254,16 @@ def test_a_job_runs_once_although_the_status_could_not_be_written_after_its_crea
     crons.drop(JOBS, crons.made[0])  # by a user, or by ttlSecondsAfterFinished
     crons.round()
     assert len(crons.made) == 1
+
+
+def test_old_jobs_go_although_the_next_one_is_refused() -> None:
+    """They may be what fills the quota."""
+    crons = Crons()
+    crons.round()
+    crons.finish_job(crons.made[0])
+    crons.round()
+    crons.now += HOUR
+    crons.refused = f"report-{int(crons.now) // 60}"
+    crons.change(CRONS, "report", successfulJobsHistoryLimit=0)
+    crons.round()
+    assert not crons.all(JOBS)

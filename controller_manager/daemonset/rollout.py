@@ -71,7 +71,7 @@ def moves(view: DaemonRollout, places: Sequence[NodePods]) -> Moves:
             result.ended += [pod for pod in alive if pod.is_terminal]
             running = sorted((pod for pod in alive if not pod.is_terminal), key=view.order)
             result.delete += _too_many(view, running, surges)
-            if surges and place.wanted and not running:
+            if surges and place.wanted and not alive:
                 result.create_on.append(place.node)  # beside the one that ends
         else:
             result.delete += alive

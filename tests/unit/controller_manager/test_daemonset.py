@@ -320,3 +320,12 @@ def test_one_that_is_being_deleted_does_nothing() -> None:
 
 def test_one_that_is_gone_needs_nothing() -> None:
     assert DaemonSetController(Caches().informers).reconcile(KEY, NOW).is_empty
+
+
+def test_with_surge_the_next_pod_after_a_failed_one_waits_too() -> None:
+    world = Daemons(node("n1"), updateStrategy=SURGE)
+    for _ in range(10):
+        world.step(KEY)
+        for name in world.pods:
+            world.finish(name, "Failed")
+    assert len([name for name in world.made if name not in world.all(REVISIONS)]) == 2, "no time has passed"

@@ -83,9 +83,9 @@ class DaemonSetController(Controller):
         # Adopted pods count only when the watch shows the adoption; until then, create and delete nothing.
         wanted = Moves() if pod_claims else moves(view, places)
         wanted.delete += lost
-        if not pod_claims and not (wanted.create_on or wanted.delete or wanted.ended) and view.rolling:
-            wanted = roll(view, places)
         done, again = self._actions(found, owner, wanted, past.hash, now)
+        if not pod_claims and not done and view.rolling:
+            done, _ = self._actions(found, owner, roll(view, places), past.hash, now)
         used = {pod.metadata.labels.get(HASH_LABEL) for pod in pods}
         live = {one.metadata.name for one in past.old if one.metadata.labels.get(HASH_LABEL) in used}
         gone = history.outdated(past.old, live, found.spec.revisionHistoryLimit)

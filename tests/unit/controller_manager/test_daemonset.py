@@ -329,3 +329,16 @@ def test_with_surge_the_next_pod_after_a_failed_one_waits_too() -> None:
         for name in world.pods:
             world.finish(name, "Failed")
     assert len([name for name in world.made if name not in world.all(REVISIONS)]) == 2, "no time has passed"
+
+
+def test_a_failed_pod_that_waits_for_its_deletion_holds_up_no_update() -> None:
+    two = {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2}}
+    world = Daemons(node("n1"), node("n2"), node("n3"), updateStrategy=two)
+    world.settle(KEY)
+    for _ in range(2):
+        world.finish(world.on("n1")[0], "Failed")
+        world.settle(KEY)
+    world.image("v2")
+    world.settle(KEY)
+    assert world.images() == ["v1", "v2", "v2"]
+    assert world.step(KEY).requeue_after == 1.0

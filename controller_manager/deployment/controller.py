@@ -71,6 +71,7 @@ class _Round:
     ) -> None:
         meta = deployment.metadata
         self.deployment = deployment
+        self.candidates = candidates
         self.pods_of = pods_of
         self.now = now
         self.owner = OwnerKind("apps/v1", "Deployment", meta)
@@ -88,10 +89,6 @@ class _Round:
             return Plan([self.claims])
         if deployment.metadata.deletionTimestamp is not None:
             return Plan([*self._follow(), *self._status(in_progress=False)])
-        if refusal is not None and refusal.reason == "AlreadyExists" and self.current is None:
-            # The new ReplicaSet's name belongs to one with another template: the next hash must differ.
-            count = (deployment.status.collisionCount or 0) + 1
-            return Plan([[merge_status(self.path, {"collisionCount": count})]], 0.0)
         if pause := self._pause_note():
             return Plan([pause])
         steps = self._follow()
@@ -160,6 +157,9 @@ class _Round:
         size = rollout.grown(deployment, 0, self.old)
         body = revisions.new_replica_set(deployment, revision, size, self._maximum())
         name, failed = body["metadata"]["name"], "ReplicaSetCreateError"
+        # The refusal alone is no collision: if an answer was lost, the name is that of our own ReplicaSet.
+        if refusal is not None and any(rs.metadata.name == name for rs in self.candidates):
+            return [[merge_status(self.path, {"collisionCount": (deployment.status.collisionCount or 0) + 1})]]
         text = f'Failed to create new replica set "{name}": '
         announce = Announce(self.owner.event_reference(), failed=(failed, text + "{error}"))
         steps: list[Sequence[Action]] = []

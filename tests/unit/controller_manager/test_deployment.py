@@ -368,3 +368,16 @@ def test_an_empty_selector_is_refused_with_an_event() -> None:
     assert world.events == [
         ("SelectingAll", "This deployment is selecting all pods. A non-empty selector is required.")
     ]
+
+
+@pytest.mark.parametrize("is_foreign", [False, True])
+def test_a_name_collides_only_when_the_set_that_has_it_is_known(is_foreign: bool) -> None:
+    """If the answer to its creation was lost, the set is the Deployment's own, and the watch may be late."""
+    world = World(deployment())
+    (made,) = (one.body for one in actions(world.controller.reconcile("x/web", NOW)) if isinstance(one, Create))
+    if is_foreign:
+        references = [{**made["metadata"]["ownerReferences"][0], "uid": "earlier"}]
+        world.put("replicasets", merge(made, {"metadata": {"ownerReferences": references}}))
+    world.controller.failed("x/web", errors.StatusError(409, "AlreadyExists", "it exists"))
+    world.step()
+    assert world.objects["deployments/web"]["status"].get("collisionCount") == (1 if is_foreign else None)

@@ -4,7 +4,7 @@ happen (upstream's pkg/controller/disruption).
 - `maxUnavailable` and percentages need the wanted number of pods: the sum of the sizes of their controllers. Those of
   built-in kinds come from the caches; for others, the scale subresource is read at each change of the budget or its
   pods.
-- While a size is unknown, nothing may be evicted.
+- While a size is unknown, nothing may be evicted, and it is asked for again from time to time.
 - An accepted eviction counts until its pod is being deleted, for two minutes at most.
 """
 
@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from apimachinery import timestamps
+from apimachinery.errors import StatusError
 from controller_manager.conditions import set_condition
 from controller_manager.disruption.health import DELETION_TIMEOUT, Budget, BudgetHealth, BudgetStatus, assess
 from controller_manager.ownership import OwnerKind
@@ -28,6 +29,7 @@ from kubeclient.views import OwnerReference
 
 COLLECTION = "/apis/policy/v1/poddisruptionbudgets"
 _POD = "pod:"
+RETRY_SECONDS = 30.0
 
 
 class DisruptionController(Controller):
@@ -105,6 +107,8 @@ class DisruptionController(Controller):
                 return lost if "scale" in resource.subresources else f"{what} does not implement the scale subresource"
         except LookupError:
             return f'no matches for kind "{owner.kind}" in version "{owner.apiVersion}"'
+        except StatusError as error:  # not its text: each new one would be written, and bring another round
+            return f'the scale of {owner.kind} "{owner.name}" cannot be read: {error.code} {error.reason}'
         return int(scale["spec"].get("replicas") or 0) if scale["metadata"].get("uid") == owner.uid else lost
 
     def _covering(self, pod: Pod) -> list[Budget]:
@@ -196,9 +200,10 @@ def _failed(budget: Budget, owner: OwnerKind, message: str, now: float) -> Plan:
     text = f"Failed to calculate the number of expected pods: {message}"
     event = Event(owner.event_reference(), "Warning", "CalculateExpectedPodCountFailed", text)
     if budget.status.disruptionsAllowed == 0 and marked == budget.status.conditions:
-        return NOTHING
+        return Plan(requeue_after=RETRY_SECONDS)
     body = {"disruptionsAllowed": 0, "conditions": [_as_json(each) for each in marked]}
-    return Plan([[merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)], [event]])
+    told = merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)
+    return Plan([[told], [event]], RETRY_SECONDS)
 
 
 def _marked(budget: Budget, status: str, reason: str, message: str, generation: int, now: float) -> list[Condition]:

@@ -196,3 +196,18 @@ def test_a_pod_with_two_budgets_says_so_before_somebody_drains_its_node() -> Non
     assert "pod:x/p0" in keys
     text = 'Pod "x"/"p0" matches multiple PodDisruptionBudgets.  Chose "web" arbitrarily.'
     assert events(budgets.controller.reconcile("pod:x/p0", NOW)) == [("MultiplePodDisruptionBudgets", text)]
+
+
+async def test_nothing_may_be_evicted_while_a_size_cannot_be_read() -> None:
+    budgets = Budgets(maxUnavailable=2)
+    budgets.settle(KEY)
+    assert budgets.state["disruptionsAllowed"] == 1
+    down = {"kind": "Status", "code": 500, "reason": "InternalError", "message": "its webhook is down"}
+    transport = httpx.MockTransport(lambda request: httpx.Response(500, json=down))
+    client = RestClient(KubeConfig("http://memory"), transport=transport)
+    budgets.controller = DisruptionController(budgets.caches.informers, client)
+    budgets.put(PODS, pod("p0", owner("Widget", "other", "example.com/v1"), ready=False))
+    for _ in range(2):
+        await budgets.controller.prepare(KEY)
+        assert budgets.step(KEY).requeue_after, "no watch tells when it can be read again"
+        assert (budgets.state["disruptionsAllowed"], budgets.state["conditions"][0]["reason"]) == (0, "SyncFailed")

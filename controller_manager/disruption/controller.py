@@ -58,14 +58,14 @@ class DisruptionController(Controller):
         self._pods.add_key_handler(enqueue, concerned)
 
     def reconcile(self, key: str, now: float) -> Plan:
+        budget, sizes = self._budgets.get(key), self._sizes.pop(key, {})
         if key.startswith(_POD):
             pod = self._pods.get(key.removeprefix(_POD))
             return NOTHING if pod is None else self._judge(pod, now)
-        budget = self._budgets.get(key)
         if budget is None:
             return NOTHING
         owner = OwnerKind("policy/v1", "PodDisruptionBudget", budget.metadata)
-        pods, sizes = self._covered(budget), self._sizes.pop(key, {})
+        pods = self._covered(budget)
 
         def scale(pod: Pod) -> tuple[str, int]:
             controller = pod.metadata.controller

@@ -211,3 +211,11 @@ async def test_nothing_may_be_evicted_while_a_size_cannot_be_read() -> None:
         await budgets.controller.prepare(KEY)
         assert budgets.step(KEY).requeue_after, "no watch tells when it can be read again"
         assert (budgets.state["disruptionsAllowed"], budgets.state["conditions"][0]["reason"]) == (0, "SyncFailed")
+
+
+async def test_nothing_is_kept_for_pods_and_budgets_that_are_gone() -> None:
+    budgets = Budgets(minAvailable=2)
+    for key in ("pod:x/evicted", "x/deleted"):
+        await budgets.controller.prepare(key)
+        budgets.step(key)
+    assert not budgets.controller._sizes

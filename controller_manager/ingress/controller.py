@@ -56,7 +56,9 @@ class IngressController(Controller):
 
         self._ingresses.add_key_handler(enqueue, lambda one: [ALL])
         self._classes.add_key_handler(enqueue, lambda one: [ALL])
-        self._services.add_key_handler(enqueue, lambda one: [ALL] if len(self._ingresses) else [])
+        self._services.add_key_handler(
+            enqueue, lambda one: [ALL] if len(self._ingresses) or one.metadata.key == PROXIES else []
+        )
         self._secrets.add_key_handler(enqueue, on_secret)
 
     async def prepare(self, key: str) -> None:

@@ -16,7 +16,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from component_base.pki import CertificateAuthority
 from controller_manager.ingress import certificates, routing
 from controller_manager.ingress.certificates import names
-from controller_manager.ingress.controller import ALL, SECRETS, IngressController, secret_name
+from controller_manager.ingress.controller import ALL, SECRETS, SHARED, IngressController, secret_name
 from controller_manager.ingress.routing import CLASSES, INGRESSES
 from kinds.core.secret import secret_validate
 from kubeclient.agreements.nginx import INVALID, PREFIX
@@ -24,6 +24,7 @@ from kubeclient.agreements.routes import (
     ABSENT,
     INGRESS_CONTROLLER,
     NAMESPACE,
+    SERVICE,
     TYPE,
     ProxyListener,
     RouteBackend,
@@ -548,3 +549,13 @@ def test_names_of_published_secrets_are_unique_and_not_too_long() -> None:
     assert secret_name("x/a.b") == "x.a.b"
     assert len(secret_name(f"x/{'a' * 253}")) < 253
     assert SECRETS.endswith("/skiff-ingress/secrets")
+
+
+def test_the_service_of_the_proxies_comes_back_if_only_a_gateway_needs_it() -> None:
+    site = Site()
+    meta = {"name": "gateway-0", "namespace": NAMESPACE, "annotations": {SHARED: "true"}}
+    site.put(SECRET, {"metadata": meta, "type": TYPE})
+    site.turn()
+    site.drop(SERVICES, SERVICE)
+    site.turn()
+    assert SERVICE in site.all(SERVICES)

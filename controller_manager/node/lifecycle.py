@@ -5,7 +5,7 @@ A node is alive while this process sees changes of its Lease or status: clocks o
 evict pods come at the rate of the node's zone (`zones.py`), and not at all while no zone has a node that reports.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,7 +14,7 @@ import msgspec
 from apimachinery import timestamps
 from component_base.clock import Clock
 from controller_manager.node.zones import Evictions, Rates
-from controller_manager.views import Condition, Lease, Node, Pod, Taint, by_node, condition, is_true
+from controller_manager.views import Lease, Node, Pod, Taint, by_node, condition, is_true
 from kubeclient.events import reference_to
 from kubeclient.failures import SuppressFailures
 from kubeclient.informer import Informers
@@ -123,8 +123,6 @@ class NodeLifecycleController(Controller):
             return NOTHING if gone is None else Plan([[Event(gone, "Normal", "RemovingNode", text)]])
         left = self._time_left(node)
         changed = conditions_when_silent(node, now) if left <= 0 else []
-        new = {one["type"]: msgspec.convert(one, Condition) for one in changed}
-        conditions = [*(new.pop(one.type, one) for one in node.status.conditions), *new.values()]
         path = f"/api/v1/nodes/{key}"
         batch: list[Action] = []
         reference = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": node.metadata.uid}
@@ -138,12 +136,14 @@ class NodeLifecycleController(Controller):
             if self._heard[key].was_ready:
                 text = f"Node {key} status is now: NodeNotReady"
                 batch.append(Event(reference, "Normal", "NodeNotReady", text))
-        taints = wanted_taints(node, conditions, now)
-        wait = self._may_evict(node, taints, is_news=bool(changed))
+        # Taints wait until the watch shows new conditions. Then the node's version is known, and so is the zone's
+        # state, with all nodes that fell silent together with this one.
+        taints = wanted_taints(node, now)
+        wait = None if changed else self._may_evict(node, taints)
         if wait != 0:
             taints = [taint for taint in taints if not drives_away(taint)]
-        if _keys(taints) != _keys(node.spec.taints):
-            meta = {"resourceVersion": node.metadata.resourceVersion} if not changed else {}
+        if not changed and _keys(taints) != _keys(node.spec.taints):
+            meta = {"resourceVersion": node.metadata.resourceVersion}
             body = {"metadata": meta, "spec": {"taints": msgspec.to_builtins(taints) or None}}
             batch.append(Patch(path, body, MERGE))
         labels = node.metadata.labels
@@ -151,14 +151,14 @@ class NodeLifecycleController(Controller):
         if not older.items() <= labels.items():
             batch.append(Patch(path, {"metadata": {"labels": older}}, MERGE))
         # A node that itself says that it is not ready also tells how its pods are.
-        is_lost = self._heard[key].was_ready and any((c.type, c.status) == ("Ready", "Unknown") for c in conditions)
+        is_lost = self._heard[key].was_ready and (changed or self._is_silenced(node))
         pods = self._unready_pods(key, now) if is_lost else []
         # A silent node needs no timer: a sign of life enqueues it again.
         again = left + 0.1 if left > 0 else None
         look_again = min((s for s in (wait, again) if s), default=None)
         return Plan([[action] for action in batch], look_again, apart=pods)
 
-    def _may_evict(self, node: Node, taints: Sequence[Taint], *, is_news: bool) -> float | None:
+    def _may_evict(self, node: Node, taints: Sequence[Taint]) -> float | None:
         """0 if the node may get the taints that evict its pods; seconds to wait; None if the time is unknown."""
         if not any(map(drives_away, taints)):
             return 0
@@ -166,8 +166,7 @@ class NodeLifecycleController(Controller):
             return None
         if any(map(drives_away, node.spec.taints)):
             return 0  # one eviction taint replaces the other
-        # The zone's state is known when the watch has reported all nodes that fell silent together with this one.
-        return None if is_news else self._evictions.wait(node.metadata.name, self._clock.monotonic())
+        return self._evictions.wait(node.metadata.name, self._clock.monotonic())
 
     def _time_left(self, node: Node) -> float:
         """Seconds until the node counts as unreachable; zero or negative if it does."""
@@ -240,9 +239,9 @@ def conditions_when_silent(node: Node, now: float) -> list[dict[str, Any]]:
     return changed
 
 
-def wanted_taints(node: Node, conditions: Iterable[Condition], now: float) -> list[Taint]:
+def wanted_taints(node: Node, now: float) -> list[Taint]:
     """All taints for the node: its other taints, and those that follow from its conditions."""
-    known = {c.type: c.status for c in conditions}
+    known = {c.type: c.status for c in node.status.conditions}
     ready = known.get("Ready")
     effects: list[tuple[str, str]] = []
     if ready == "False":

@@ -21,7 +21,8 @@ NODES, PODS, LEASES = "/api/v1/nodes", "/api/v1/pods", "/apis/coordination.k8s.i
 
 def node(name: str = "n1", ready: str = "True", **spec: Any) -> dict[str, Any]:
     kinds = ("MemoryPressure", "DiskPressure", "PIDPressure")
-    conditions = [condition("Ready", ready), *(condition(kind, "False") for kind in kinds)]
+    others = "Unknown" if ready == "Unknown" else "False"
+    conditions = [condition("Ready", ready), *(condition(kind, others) for kind in kinds)]
     return {"metadata": {"name": name}, "spec": spec, "status": {"conditions": conditions}}
 
 
@@ -162,15 +163,29 @@ def test_a_silent_node_becomes_unknown_tainted_and_its_pods_unready() -> None:
     assert 49 < (life.plan().requeue_after or 0) < 51
     life.caches.clock.advance(51)
     plan = life.plan()
-    status, taints, unready = patches(plan)
+    status, unready = patches(plan)
     assert status.path == "/api/v1/nodes/n1/status"
     assert {c["type"]: c["status"] for c in status.body["status"]["conditions"]}["Ready"] == "Unknown"
-    assert effects(taints) == {"NoSchedule"}
     assert unready.path == "/api/v1/namespaces/x/pods/web/status"
     ((marked, (told,)),) = plan.apart
     assert marked == [unready], "what is refused for one pod stops no other"
     assert isinstance(told, Event)
     assert (told.reference["name"], told.reason, told.message) == ("web", "NodeNotReady", "Node is not ready")
+    life.caches.put(NODES, {**life.node, **status.body})
+    assert effects(patches(life.plan())[0]) == {"NoSchedule"}
+
+
+def test_a_taint_that_is_added_while_a_node_falls_silent_stays() -> None:
+    world = World()
+    world.controller = NodeLifecycleController(world.caches.informers, world.caches.clock, grace=50.0)
+    world.put(NODES, node())
+    world.step("n1")
+    world.caches.clock.advance(51)
+    plan = world.controller.reconcile("n1", NOW)
+    world.change(NODES, "n1", taints=[{"key": "mine", "effect": "NoSchedule"}])
+    world.carry_out(plan)
+    world.settle("n1")
+    assert {one["key"] for one in world.objects[NODES, "n1"]["spec"]["taints"]} == {"mine", UNREACHABLE.key}
 
 
 def test_a_node_that_says_it_is_not_ready_tells_itself_how_its_pods_are() -> None:

@@ -160,6 +160,8 @@ class SchedulerService:
                 self._note_nomination(old, pod)
                 self.queue.set_pod(pod, self._clock.monotonic())
                 self._wake.set()
+            elif new.metadata.uid in self.queue.waiting:  # its binding may fail, and then it is decided again
+                self.queue.set_pod(PodInfo(new), self._clock.monotonic())
 
     def _note_nomination(self, old: Pod | None, pod: PodInfo) -> None:
         """Nominations may be older than this process, or come from other schedulers."""

@@ -189,6 +189,22 @@ async def test_a_refused_binding_frees_the_room_and_is_tried_again(world: World)
     assert world.cluster.bound == {"p": "a"}
 
 
+async def test_a_change_of_a_pod_during_its_failing_binding_counts_afterwards(world: World) -> None:
+    world.show(CLASSES, StorageClass, SLOW)
+    world.add_nodes("a")
+    claim = {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": {"storageClassName": "slow"}}
+    world.show(CLAIMS, Claim, claim)
+    volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
+    before = make_pod("p", volumes=volumes)
+    world.service.on_pod(None, before)
+    await world.settle()
+    world.service.on_pod(before, make_pod("p", volumes=volumes, tolerations=[{"operator": "Exists"}]))
+    world.service.on_node(make_node("a"), make_node("a", taints=[{"key": "k", "effect": "NoSchedule"}]))
+    world.show(CLAIMS, Claim, {**claim, "metadata": {**claim["metadata"], "uid": "made anew"}})
+    await world.settle(2.0)
+    assert world.cluster.volumes == [("data", "", "a")] * 2, world.cluster.conditions
+
+
 @pytest.mark.odd_objects
 async def test_an_error_in_a_plugin_keeps_only_its_pod_waiting(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     world.add_nodes("a")

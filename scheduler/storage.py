@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from component_base.tasks import first_of
 from kubeclient.agreements import volumes
 from kubeclient.events import reference_to
 from kubeclient.informer import Informers
@@ -94,7 +95,7 @@ class Storage:
 
         try:
             async with asyncio.timeout(timeout):
-                await self._claims.wait_for(settled)
+                await first_of(self._claims.wait_for(settled), self._volumes.wait_for(settled))
                 # The claims' volumes have to be known as well.
                 await self._volumes.wait_for(lambda: all(self._is_known(binding) for binding in bindings))
         except TimeoutError:
@@ -118,6 +119,10 @@ class Storage:
             claim = self._claims.get(binding.claim.metadata.key)
             if claim is None or claim.metadata.uid != binding.claim.metadata.uid:
                 return f'could not find v1.PersistentVolumeClaim "{binding.claim.metadata.key}"'
+            if binding.volume is not None and not claim.is_bound:
+                volume = self._volumes.get(binding.volume.metadata.name)
+                if volume is None or volume.metadata.uid != binding.volume.metadata.uid:
+                    return f'could not find v1.PersistentVolume "{binding.volume.metadata.name}"'
             news = int(claim.metadata.resourceVersion or 0) > binding.told_at > 0
             if news and not claim.is_bound and claim.metadata.annotations.get(volumes.SELECTED_NODE) != node:
                 return f'provisioning failed for PVC "{claim.metadata.name}"'

@@ -279,6 +279,22 @@ async def test_a_claim_whose_volume_was_given_up_is_free_for_other_pods(world: W
     assert world.cluster.volumes == [("data", "", "a"), ("data", "", "b")]
 
 
+@pytest.mark.parametrize("next_name", ["1", "2"])
+async def test_a_pod_whose_reserved_volume_is_deleted_gets_another(world: World, next_name: str) -> None:
+    world.show(CLASSES, StorageClass, {**SLOW, "provisioner": "kubernetes.io/no-provisioner"})
+    world.add_nodes("a")
+    spec = {"storageClassName": "slow"}
+    world.show(CLAIMS, Claim, {"metadata": {"name": "data", "namespace": "default", "uid": "u"}, "spec": spec})
+    first = {"metadata": {"name": "1", "uid": "old"}, "spec": spec, "status": {"phase": "Available"}}
+    world.show(VOLUMES, Volume, first)
+    world.service.on_pod(None, make_pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]))
+    await world.settle()
+    world.informers.of(VOLUMES, Volume).apply(WatchEvent("DELETED", msgspec.json.encode(first)))
+    world.show(VOLUMES, Volume, {**first, "metadata": {"name": next_name, "uid": "new"}})
+    await world.settle(2.0)
+    assert world.cluster.volumes == [("data", "1", "a"), ("data", next_name, "a")]
+
+
 async def test_a_slow_provisioner_only_keeps_the_pods_waiting_that_need_it(world: World) -> None:
     world.show(CLASSES, StorageClass, SLOW)
     world.add_nodes("a")

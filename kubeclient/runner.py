@@ -140,5 +140,7 @@ class ControllerRunner:
             return await controller.sync(key, self._clock.now())
         await controller.prepare(key)
         plan = controller.reconcile(key, self._clock.now())
+        if plan.apart and plan.requeue_after:  # also if one object is refused, with longer delays each time
+            self.queue.add_after(key, plan.requeue_after)
         await self._executor.execute(identity, plan)
         return plan.requeue_after

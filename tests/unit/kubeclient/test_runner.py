@@ -108,6 +108,26 @@ async def test_a_failure_is_tried_again_and_ends_the_batch() -> None:
     runner.queue.shut_down()
 
 
+async def test_a_refusal_for_one_object_does_not_put_off_what_is_due_for_others() -> None:
+    class Timed(OneForEach):
+        def reconcile(self, key: str, now: float) -> Plan:
+            return Plan(requeue_after=1.0, apart=[super().reconcile(key, now).batches])
+
+    api, clock = MemoryApi(), ManualClock()
+    client = api.client()
+    informers = Informers(client, clock)
+    executor = Executor(client, informers, EventRecorder(client, "test", "", clock), clock)
+    runner = ControllerRunner(Timed(informers, 1), executor, clock)
+    runner.queue._failures["key"] = 20
+    api.refuse = [service_unavailable("busy")]
+    await runner.process("key")
+    await settle()
+    clock.advance(1.0)
+    await settle()
+    assert len(runner.queue) == 1
+    runner.queue.shut_down()
+
+
 async def test_a_refusal_ends_only_what_is_planned_for_its_object() -> None:
     api, clock = MemoryApi(), ManualClock()
     client = api.client()

@@ -21,7 +21,7 @@ from kubeclient.executor import Executor, is_namespace_ending
 from kubeclient.failures import failures
 from kubeclient.informer import Informer
 from kubeclient.plan import Plan
-from kubeclient.workqueue import ShutDown, WorkQueue
+from kubeclient.workqueue import MAX_DELAY, ShutDown, WorkQueue
 
 log = logging.getLogger(__name__)
 
@@ -32,6 +32,8 @@ class Watcher:
     """Is told of changes. Most have a `watch` of their own."""
 
     name: str
+    #: The longest wait after failures, in seconds.
+    max_delay = MAX_DELAY
     #: The objects whose keys are enqueued.
     followed: Informer[Any]
     #: The watches that it has begun itself. They end with its runner.
@@ -72,7 +74,7 @@ class ControllerRunner:
         self._executor = executor
         self._clock = clock
         self._workers = workers
-        self.queue: WorkQueue[str] = WorkQueue(controller.name, clock)
+        self.queue: WorkQueue[str] = WorkQueue(controller.name, clock, controller.max_delay)
         self._troubles = Troubles(controller.name, lambda key: executor.informers.complain(self.queue.add, key))
         controller.watch(self.queue.add)
 

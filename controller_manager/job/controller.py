@@ -36,6 +36,7 @@ TOGETHER_SECONDS = 1.0
 
 class JobController(Controller):
     name = "job"
+    max_delay = 60.0  # as in upstream: Jobs often wait for room in a quota, and no watch tells of that
 
     def __init__(self, informers: Informers) -> None:
         self._jobs = informers.of(COLLECTION, Job)

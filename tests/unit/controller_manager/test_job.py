@@ -1,14 +1,19 @@
 """Jobs from their first pod to their last condition; every status on the way must pass the apiserver's validation."""
 
+import asyncio
 from typing import Any
 
 import pytest
 
+from apimachinery.errors import StatusError
 from controller_manager.job import indexes
 from controller_manager.job.controller import JobController, TtlAfterFinishedController
 from controller_manager.job.views import FINALIZER, INDEX
 from kinds.batch.job import status as job_status
+from kubeclient.events import EventRecorder
+from kubeclient.executor import Executor
 from kubeclient.plan import Delete, Patch
+from kubeclient.runner import ControllerRunner
 from tests.unit.controller_manager.caches import NOW, Caches, actions, creates, deletes
 from tests.unit.controller_manager.world import PODS, World
 
@@ -367,3 +372,21 @@ def test_a_finished_job_goes_after_its_time() -> None:
 def test_indexes_are_written_as_intervals() -> None:
     assert indexes.text([]) == ""
     assert indexes.text([5, 1, 3, 4, 7, 8]) == "1,3-5,7,8"
+
+
+async def test_a_job_that_a_quota_has_refused_for_long_is_tried_every_minute() -> None:
+    """Nothing tells it when other Jobs have made room."""
+    jobs = Jobs()
+    api, clock = jobs.caches.api, jobs.caches.clock
+    client = api.client()
+    executor = Executor(client, jobs.caches.informers, EventRecorder(client, "test", "", clock), clock)
+    runner = ControllerRunner(jobs.controller, executor, clock)
+    runner.queue._failures[KEY] = 20
+    api.refuse = [StatusError(403, "Forbidden", "exceeded quota")]
+    await runner.process(await runner.queue.get())
+    runner.queue.done(KEY)
+    assert runner.queue._failures[KEY] == 21
+    clock.advance(60)
+    for _ in range(10):
+        await asyncio.sleep(0)
+    assert len(runner.queue) == 1

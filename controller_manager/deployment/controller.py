@@ -91,17 +91,9 @@ class _Round:
             return Plan([*self._follow(), *self._status(in_progress=False)])
         if pause := self._pause_note():
             return Plan([pause])
-        steps = self._follow()
         rolls_out = not deployment.spec.paused and not rollout.is_scaling(deployment, self.sets)
-        if steps:
-            pass
-        elif not rolls_out:
-            steps = self._resized()
-        elif deployment.spec.strategy.type == "Recreate":
-            steps = self._recreate(refusal)
-        else:
-            steps = self._rolling(refusal)
-        if steps:
+        strategy = self._recreate if deployment.spec.strategy.type == "Recreate" else self._rolling
+        if steps := self._follow() or (strategy(refusal) if rolls_out else self._resized()):
             # The status is computed in the next round, which these writes trigger.
             return Plan(steps, self._look_again())
         surplus: list[ReplicaSet] = []
@@ -117,8 +109,6 @@ class _Round:
         size = rollout.grown(self.deployment, self.current.spec.replicas, active_old)
         if size != self.current.spec.replicas:
             return self._scale({self.current.metadata.name: size})
-        if not active_old:
-            return []
         return self._scale(*rollout.shrunk(self.deployment, self.current, active_old))
 
     def _recreate(self, refusal: StatusError | None) -> list[Sequence[Action]]:
@@ -168,7 +158,7 @@ class _Round:
             steps.append(self._note_progress(failed, f"{text}{refusal}"))
         steps.append([Create(self.set_path, body, announce=announce)])
         if size > 0:
-            steps.append([self._scaled_event(name, "up", size, 0)])
+            steps.append([self._scaled_event(name, size, 0)])
         steps.append(self._note_progress("NewReplicaSetCreated", f'Created new replica set "{name}"'))
         return [*steps, *self._note_revision(revision)]
 
@@ -234,14 +224,13 @@ class _Round:
                 continue
             steps.append([Patch(f"{self.set_path}/{name}", {"metadata": meta, "spec": {"replicas": size}}, MERGE)])
             if rs.spec.replicas != size:
-                direction = "up" if size > rs.spec.replicas else "down"
-                steps.append([self._scaled_event(name, direction, size, rs.spec.replicas)])
+                steps.append([self._scaled_event(name, size, rs.spec.replicas)])
             changed = replace(rs.metadata, resourceVersion="")  # a later stage need not know it
             by_name[name] = replace(rs, metadata=changed, spec=replace(rs.spec, replicas=size))
         return steps
 
-    def _scaled_event(self, name: str, direction: str, size: int, before: int) -> Event:
-        text = f"Scaled {direction} replica set {name} from {before} to {size}"
+    def _scaled_event(self, name: str, size: int, before: int) -> Event:
+        text = f"Scaled {'up' if size > before else 'down'} replica set {name} from {before} to {size}"
         return Event(self.owner.event_reference(), "Normal", "ScalingReplicaSet", text)
 
     def _status(self, in_progress: bool) -> list[Sequence[Action]]:

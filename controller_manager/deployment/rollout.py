@@ -72,10 +72,9 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> dict[str
     allowed = replicas + bounds(deployment.spec.strategy, replicas).surge if replicas else 0
     total = sum(rs.spec.replicas for rs in active)
     to_add = allowed - total
-    ordered = sorted(active, key=lambda rs: (-rs.spec.replicas, rs.metadata.creationTimestamp or ""))
-    if to_add > 0:  # when growing, the newest among equals comes first
-        ordered = sorted(active, key=lambda rs: rs.metadata.creationTimestamp or "", reverse=True)
-        ordered.sort(key=lambda rs: -rs.spec.replicas)
+    # When growing, the newest among equals comes first.
+    ordered = sorted(active, key=lambda rs: rs.metadata.creationTimestamp or "", reverse=to_add > 0)
+    ordered.sort(key=lambda rs: -rs.spec.replicas)
     sizes: dict[str, int] = {}
     added = 0
     for rs in ordered:

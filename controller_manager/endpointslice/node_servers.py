@@ -74,18 +74,14 @@ class NodeServersController(Controller):
             return NOTHING
         node, service = self._nodes.get(name), self._services.get(f"{self._namespace}/{service_name}")
         addresses, is_ready = (node.addresses, node.is_available) if node is not None else ([], False)
-        is_beside = self._names and service_name in BESIDE_APISERVERS
-        if is_beside:
+        on_node = "" if self._names and service_name in BESIDE_APISERVERS else name
+        if not on_node:
             addresses, is_ready = [one for key, one in self._apiservers().items() if key == name], True
         wanted = families(service) if service is not None and not service.spec.selector else []
         actions: list[Action] = []
         for end, family in zip(("", SECOND), (*wanted, "", ""), strict=False):
             address = next((one for one in addresses if family == ("IPv6" if ":" in one else "IPv4")), "")
-            body = (
-                slice_for("" if is_beside else name, address, is_ready, service)
-                if service is not None and address
-                else None
-            )
+            body = slice_for(on_node, address, is_ready, service) if service is not None and address else None
             actions += self._write(f"{service_name}-{name}{end}", body)
         return Plan([actions]) if actions else NOTHING
 

@@ -109,12 +109,9 @@ class JobController(Controller):
         if found is not None:
             # Deletes pods before it removes their finalizer, so that no pod runs untracked.
             return [deletions(tally.active), release(released)]
-        batches: list[Sequence[Action]] = [release(released)]
-        if wanted.remove:
-            # Removes the finalizer first: surplus pods must not count as failed.
-            batches += [release(wanted.remove), deletions(wanted.remove)]
-        batches.append([Create(path, body, announce=owner.makes) for body in wanted.create])
-        return batches
+        new = [Create(path, body, announce=owner.makes) for body in wanted.create]
+        # Removes the finalizer first: surplus pods must not count as failed.
+        return [release(released), release(wanted.remove), deletions(wanted.remove), new]
 
 
 def _left_alone(pod: Pod) -> list[str]:
@@ -208,10 +205,9 @@ class TtlAfterFinishedController(Controller):
         job = self._jobs.get(key)
         if job is None or job.spec.ttlSecondsAfterFinished is None or job.metadata.deletionTimestamp is not None:
             return NOTHING
-        end = job.finished_at(now)
-        if end is None:
+        if (end := job.status.finished) is None:
             return NOTHING
-        left = end + job.spec.ttlSecondsAfterFinished - now
+        left = timestamps.parse_or(end.lastTransitionTime, now) + job.spec.ttlSecondsAfterFinished - now
         if left > 0:
             return Plan(requeue_after=left)
         # Also compares the version: somebody may have extended the time.

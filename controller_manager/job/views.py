@@ -3,7 +3,6 @@
 import msgspec
 from msgspec import Struct
 
-from apimachinery import timestamps
 from controller_manager.views import Condition
 from kubeclient.views import LabelSelector, Meta
 
@@ -100,8 +99,3 @@ class Job(Struct, frozen=True):
     metadata: Meta
     spec: JobSpec = JobSpec()
     status: JobStatus = JobStatus()
-
-    def finished_at(self, otherwise: float) -> float | None:
-        """None while it runs."""
-        end = self.status.finished
-        return timestamps.parse_or(end.lastTransitionTime, otherwise) if end is not None else None

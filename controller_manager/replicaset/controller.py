@@ -66,19 +66,18 @@ class ReplicaSetController(Controller):
             self._failures.pop(key, None)
             return NOTHING
         owner = OwnerKind(self._kind.api_version, self._kind.kind, found.metadata)
-        namespace = found.metadata.namespace
-        pod_path = f"/api/v1/namespaces/{namespace}/pods"
         candidates = [pod for pod in nearby(self._pods, found.metadata) if not pod.is_terminal]
         owned, claims = claim(owner, selector_of(found), candidates, "/api/v1/pods")
         active = [pod for pod in owned if pod.metadata.deletionTimestamp is None]
         is_settled = found.metadata.deletionTimestamp is None and not claims
-        moves = self._moves(found, owner, active, pod_path, now) if is_settled else []
+        moves = self._moves(found, owner, active, now) if is_settled else []
         if not moves:
             self._failures.pop(key, None)
         status = self._status(found, owned, active, self._failures.get(key, ""), now)
         return Plan([claims, status, moves], views.next_available(active, found.spec.minReadySeconds, now))
 
-    def _moves(self, found: Any, owner: OwnerKind, active: list[Pod], path: str, now: float) -> list[Action]:
+    def _moves(self, found: Any, owner: OwnerKind, active: list[Pod], now: float) -> list[Action]:
+        path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
         surplus = len(active) - found.spec.replicas
         if not surplus:
             return []

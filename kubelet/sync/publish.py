@@ -81,8 +81,10 @@ class StatusPublisher:
         self._seen = pod
         #: The API has an older version than before, from a backup.
         self._went_back = False
-        self._idle = asyncio.Event()
-        self._idle.set()
+        self._is_sending = False
+        #: The apiserver has accepted or refused the newest status.
+        self._answered = asyncio.Event()
+        self._answered.set()
         self.gone = False
 
     def publish(self, status: Obj) -> None:
@@ -98,7 +100,7 @@ class StatusPublisher:
         """The API has this version now, of the pod or its mirror pod."""
         self._went_back |= _version(pod) < _version(self._seen)
         self._seen = pod
-        if self._idle.is_set():
+        if not self._is_sending:
             self._compare()
             self._kick()
 
@@ -113,13 +115,15 @@ class StatusPublisher:
         self._accepted, self._went_back = seen, False
 
     def _kick(self) -> None:
-        if self._idle.is_set() and self._wanted not in (None, self._sent):
-            self._idle.clear()
-            spawn(self._send(), f"status of {self._path}")
+        if self._wanted not in (None, self._sent):
+            self._answered.clear()
+            if not self._is_sending:
+                self._is_sending = True
+                spawn(self._send(), f"status of {self._path}")
 
     async def flush(self) -> None:
-        """Returns when the apiserver has accepted the newest status, or the pod no longer exists."""
-        await self._idle.wait()
+        """Returns when the apiserver has accepted or refused the newest status, or the pod no longer exists."""
+        await self._answered.wait()
 
     async def _send(self) -> None:
         delay = FIRST_DELAY
@@ -142,16 +146,16 @@ class StatusPublisher:
                         self.gone = True
                     elif not self._uid and code == 404:
                         await self._clock.sleep(MIRROR_DELAY)
-                    elif code in (400, 422):
-                        log.error("the apiserver refuses the status of %s: %s", self._path, error)
-                        self._sent = wanted
                     else:
+                        if code in (400, 422) and wanted is self._wanted:  # it may be for ever, and pods must end
+                            self._answered.set()
                         log.warning("cannot send %s, retrying in %.1f s: %s", self._path, delay, error)
                         await self._clock.sleep(delay)
                         delay = min(delay * 2, MAX_DELAY)
                 self._compare()  # also after an error: the patch may have arrived
         finally:
-            self._idle.set()
+            self._is_sending = False
+            self._answered.set()
 
     async def _is_gone(self) -> bool:
         try:

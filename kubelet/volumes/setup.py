@@ -17,6 +17,7 @@ from msgspec import structs
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from component_base.shared_trees import remove_tree
+from kubeclient.failures import failures
 from kubelet import metrics
 from kubelet.api import Api
 from kubelet.containers.amounts import whole
@@ -132,8 +133,8 @@ class PodVolumes:
                 self._claimed[pod.uid] = await find_claimed(self._api, pod, self._node(), self._csi, self._disks)
                 if self._claimed[pod.uid]:
                     self.news.set()
-            except StatusError as error:
-                raise VolumeError(error.message) from error
+            except failures() as error:  # also without an apiserver: containers can restart with what is mounted
+                raise VolumeError(str(error)) from error
 
     def _prepare(self, pod: Pod, volume: Volume) -> str:
         security = pod.spec.securityContext

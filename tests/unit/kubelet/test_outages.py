@@ -3,14 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from unittest.mock import AsyncMock
 
+import httpx
 import pytest
 
 from apimachinery.errors import StatusError
 from kubelet.pod import from_object
 from kubelet.sync.publish import MAX_DELAY, StatusPublisher
+from kubelet.volumes.csi.mounting import REPUBLISH
+from tests.csi_driver import NAME
 from tests.manual_clock import ManualClock
+from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.csi_bench import DRIVERS
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.turns import settled
 
@@ -34,3 +40,24 @@ async def test_a_refused_status_is_sent_again_and_holds_up_no_deletion(
     clock.advance(MAX_DELAY)
     await settled()
     assert api.status(path) == {"phase": "Running", "podIP": "10.0.0.1"}
+
+
+async def restarts_without_the_apiserver(bench: Bench, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    await bench.until(lambda: bench.phase(path) == "Running")
+    first = bench.runtime.find("a")
+    monkeypatch.setattr(bench.api, "get", AsyncMock(side_effect=httpx.ConnectError("connection refused")))
+    bench.clock.advance(REPUBLISH)
+    bench.runtime.exit("a", 1)
+    await bench.until(lambda: bench.runtime.find("a") is not first)
+
+
+async def test_a_container_restarts_though_its_volume_cannot_be_renewed(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    about = {"requiresRepublish": True, "volumeLifecycleModes": ["Ephemeral"]}
+    bench.api.put(f"{DRIVERS}/{NAME}", {"metadata": {"name": NAME}, "spec": about})
+    driver = AsyncMock(**{"can.return_value": False, "capability.return_value": None})
+    driver.call.side_effect = lambda method, request: os.makedirs(request.target_path, exist_ok=True)
+    monkeypatch.setattr(bench.agent.drivers, "find", lambda name: driver)
+    path = bench.pod("a", volumes=[{"name": "keys", "csi": {"driver": NAME}}])
+    await restarts_without_the_apiserver(bench, path, monkeypatch)

@@ -13,6 +13,7 @@ from msgspec import structs
 
 from apimachinery.errors import StatusError
 from component_base.rpc import Code
+from kubeclient.failures import failures
 from kubelet import metrics
 from kubelet.containers.config import VOLUME_IMAGES, container_config, log_directory
 from kubelet.containers.dns import host_name_and_domain, host_network_hosts_file, hosts_file
@@ -52,6 +53,8 @@ class Site:
 class Launcher:
     def __init__(self, parts: NodeParts) -> None:
         self._parts = parts
+        #: The pod's imagePullSecrets as last read, so that its containers restart while the apiserver is away.
+        self._secrets: dict[str, FetchedSecret | None] = {}
 
     async def launch(self, pod: Pod, container: Container, start: Start, site: Site) -> None:
         """Returns when the container is running. Raises LaunchError."""
@@ -94,7 +97,12 @@ class Launcher:
     async def _image(self, pod: Pod, container: Container, site: Site) -> cri.Image:
         async def secrets() -> list[FetchedSecret]:
             names = [one.name for one in pod.spec.imagePullSecrets or () if one.name]
-            found = {name: await fetch_secret(self._parts.api, pod.metadata.namespace, name) for name in names}
+            found = self._secrets
+            try:
+                found |= {name: await fetch_secret(self._parts.api, pod.metadata.namespace, name) for name in names}
+            except failures():
+                if not found:
+                    raise
             if missing := ", ".join(name for name, secret in found.items() if secret is None):
                 text = f"Unable to retrieve some image pull secrets ({missing}); "
                 text += "attempting to pull the image may not succeed."

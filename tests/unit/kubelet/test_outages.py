@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import base64
+import json
 import os
 from unittest.mock import AsyncMock
 
@@ -10,6 +12,7 @@ import httpx
 import pytest
 
 from apimachinery.errors import StatusError
+from kubelet.images.credentials import DOCKER_CONFIG
 from kubelet.pod import from_object
 from kubelet.sync.publish import MAX_DELAY, StatusPublisher
 from kubelet.volumes.csi.mounting import REPUBLISH
@@ -60,4 +63,16 @@ async def test_a_container_restarts_though_its_volume_cannot_be_renewed(
     driver.call.side_effect = lambda method, request: os.makedirs(request.target_path, exist_ok=True)
     monkeypatch.setattr(bench.agent.drivers, "find", lambda name: driver)
     path = bench.pod("a", volumes=[{"name": "keys", "csi": {"driver": NAME}}])
+    await restarts_without_the_apiserver(bench, path, monkeypatch)
+
+
+async def test_a_container_restarts_though_the_secret_for_its_image_cannot_be_read(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    login = json.dumps({"auths": {"registry.example.com": {"username": "ada", "password": "right"}}})
+    data = {".dockerconfigjson": base64.b64encode(login.encode()).decode()}
+    secret = {"metadata": {"name": "pull"}, "type": DOCKER_CONFIG, "data": data}
+    bench.api.put("/api/v1/namespaces/default/secrets/pull", secret)
+    containers = [{"name": "a", "image": "registry.example.com/team/app:1"}]
+    path = bench.pod(containers=containers, imagePullSecrets=[{"name": "pull"}])
     await restarts_without_the_apiserver(bench, path, monkeypatch)

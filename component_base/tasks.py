@@ -88,6 +88,15 @@ async def first_of(*work: Awaitable[Any]) -> None:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
+async def all_of(*work: Awaitable[Any]) -> None:
+    """Waits for all of `work`, even if one fails. Then raises the first error, and logs the others."""
+    errors = [one for one in await asyncio.gather(*work, return_exceptions=True) if isinstance(one, BaseException)]
+    for further in errors[1:]:
+        log.warning("besides another failure: %s", further)
+    if errors:
+        raise errors[0]
+
+
 async def run_until(stop: asyncio.Event, *work: Awaitable[None]) -> None:
     """Runs all of `work` until `stop` is set. If one fails, the others are cancelled and its error is raised."""
     await first_of(stop.wait(), *work)

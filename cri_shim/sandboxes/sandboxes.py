@@ -4,7 +4,7 @@ import asyncio
 import json
 import logging
 import socket
-from collections.abc import Awaitable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -108,7 +108,7 @@ class Sandboxes:
         try:
             await self._backend.create(record, config)
             # CNI and runc each take a tenth of a second and are independent, so they run in parallel.
-            await _both(self._attach_network(record, config), self._start_pause(record, config))
+            await tasks.all_of(self._attach_network(record, config), self._start_pause(record, config))
             await core.store.save(record)  # one without a process is incomplete, also after a restart
             core.store.sandboxes[record.id] = record
             core.store.live_sandboxes.add(record.id)
@@ -193,16 +193,6 @@ class Sandboxes:
         await self._backend.delete(record.id)
         await asyncio.to_thread(sandbox_files.remove, core.settings, record.id)
         core.store.forget(record.id)
-
-
-async def _both(*work: Awaitable[None]) -> None:
-    """Waits for all of them, even if one fails, so that everything they have created can be removed."""
-    results = await asyncio.gather(*work, return_exceptions=True)
-    failures = [result for result in results if isinstance(result, BaseException)]
-    for further in failures[1:]:
-        logger.warning("a sandbox failed twice: %s", further)
-    if failures:
-        raise failures[0]
 
 
 def _unique_name(config: cri.PodSandboxConfig) -> str:

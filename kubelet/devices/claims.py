@@ -17,6 +17,7 @@ from component_base.clock import Clock
 from component_base.http2.channel import Http2Channel
 from component_base.pki import write_private
 from component_base.rpc import RpcError, renamed
+from component_base.tasks import all_of
 from kubeclient.agreements.devices import SLICES, NotCreatedYet, PodClaim, PodClaimStatus, claim_name
 from kubeclient.failures import failures
 from kubelet.api import Api
@@ -287,9 +288,7 @@ class PodClaims:
     async def release_unknown(self, pods: Collection[str]) -> None:
         """Releases what pods had that are gone. `pods` has the uids of all others. Raises ClaimError."""
         gone = {uid for entry in self._book.entries.values() for uid in entry.pods} - set(pods)
-        for failure in await asyncio.gather(*map(self.release, gone), return_exceptions=True):
-            if failure is not None:
-                raise failure
+        await all_of(*map(self.release, gone))
 
 
 def _checked(pod: Pod, claim: Obj) -> PreparedClaim:

@@ -19,7 +19,7 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.locks import Locks
 from component_base.rpc import Code
-from component_base.tasks import wait_at_most
+from component_base.tasks import all_of, wait_at_most
 from kubeclient.agreements.volumes import CsiVolume
 from kubelet.api import Api
 from kubelet.pod import Pod
@@ -178,27 +178,29 @@ class CsiVolumes:
         """Unmounts all volumes of a finished pod. Raises VolumeError while a driver fails or is not running."""
         pod = self._root / "pods" / uid
         self._full = {home: since for home, since in self._full.items() if not home.is_relative_to(pod)}
-        for home, record in [(home, one) for home, one in self._records.items() if home.is_relative_to(pod)]:
-            driver = self._drivers.find(record.driverName)
-            async with self._locks.of((record.driverName, record.volumeHandle)):
-                others = [one for at, one in self._records.items() if at != home and at not in self._refused]
-                # Whether no other pod needs the volume to be staged.
-                is_last = bool(record.staging) and all(one.staging != record.staging for one in others)
-                if home not in self._refused:
-                    request = csi.NodeUnpublishVolumeRequest(volume_id=record.volumeHandle, target_path=record.target)
-                    await undo(driver, "NodeUnpublishVolume", request, record.target, self._mounts)
-                    if is_last:
-                        await self.unstager.leave(record)
-                elif is_last:
-                    await asyncio.to_thread(records.forget_staged, record)
-                self._refused.discard(home)
-                self._begun.discard(home)
-                await asyncio.to_thread(records.forget, home, record)
-                del self._records[home]
-                self._again.pop(home, None)
-            await self.unstager.unstage(record.staging)
-            if record.attached:
-                self._notify()
+        await all_of(*(self._take_back(home, one) for home, one in self._records.items() if home.is_relative_to(pod)))
+
+    async def _take_back(self, home: Path, record: DriverRecord) -> None:
+        driver = self._drivers.find(record.driverName)
+        async with self._locks.of((record.driverName, record.volumeHandle)):
+            others = [one for at, one in self._records.items() if at != home and at not in self._refused]
+            # Whether no other pod needs the volume to be staged.
+            is_last = bool(record.staging) and all(one.staging != record.staging for one in others)
+            if home not in self._refused:
+                request = csi.NodeUnpublishVolumeRequest(volume_id=record.volumeHandle, target_path=record.target)
+                await undo(driver, "NodeUnpublishVolume", request, record.target, self._mounts)
+                if is_last:
+                    await self.unstager.leave(record)
+            elif is_last:
+                await asyncio.to_thread(records.forget_staged, record)
+            self._refused.discard(home)
+            self._begun.discard(home)
+            await asyncio.to_thread(records.forget, home, record)
+            del self._records[home]
+            self._again.pop(home, None)
+        await self.unstager.unstage(record.staging)
+        if record.attached:
+            self._notify()
 
     def renew_at(self, uid: str) -> float:
         """When `bring` is to be called again for a pod's volumes."""

@@ -6,6 +6,7 @@ import asyncio
 import base64
 import json
 import os
+from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import httpx
@@ -15,11 +16,13 @@ from apimachinery.errors import StatusError
 from kubelet.images.credentials import DOCKER_CONFIG
 from kubelet.pod import from_object
 from kubelet.sync.publish import MAX_DELAY, StatusPublisher
+from kubelet.volumes.csi.driver import of_volume
 from kubelet.volumes.csi.mounting import REPUBLISH
+from kubelet.volumes.payload import VolumeError
 from tests.csi_driver import NAME
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.bench import Bench
-from tests.unit.kubelet.csi_bench import DRIVERS
+from tests.unit.kubelet.csi_bench import DRIVERS, Make, pod, volume
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.turns import settled
 
@@ -76,3 +79,22 @@ async def test_a_container_restarts_though_the_secret_for_its_image_cannot_be_re
     containers = [{"name": "a", "image": "registry.example.com/team/app:1"}]
     path = bench.pod(containers=containers, imagePullSecrets=[{"name": "pull"}])
     await restarts_without_the_apiserver(bench, path, monkeypatch)
+
+
+async def test_a_driver_that_is_away_keeps_no_volume_of_another_driver_mounted(
+    make: Make, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise the pod's successor on another node cannot get that volume."""
+    bench = make()
+    await bench.register()
+    own = of_volume("pv", volume(), read_only=False)
+    other = replace(own, driver="other.example.com", name="other")
+    bench.api.put(f"{DRIVERS}/{other.driver}", bench.api.objects[f"{DRIVERS}/{NAME}"])
+    driver = bench.drivers.find(NAME)
+    monkeypatch.setattr(bench.drivers, "find", lambda name: driver)
+    stays, _ = await bench.volumes.bring(pod(), other)
+    await bench.volumes.bring(pod(), own)
+    monkeypatch.undo()
+    with pytest.raises(VolumeError, match="not found in the list of registered CSI drivers"):
+        await bench.volumes.take_back("uid-1")
+    assert list(bench.mounts.points) == [stays]

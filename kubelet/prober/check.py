@@ -134,14 +134,14 @@ async def _ask(url: str, host: str, fields: Iterable[tuple[str, str]]) -> ProbeR
     try:
         writer.write(request or b"")
         return await _read(http, reader)
-    except (h11.RemoteProtocolError, ConnectionError) as error:
+    except (h11.RemoteProtocolError, OSError) as error:
         raise NoAnswer(f'Get "{url}": {error}') from error
     finally:
         writer.close()
 
 
 async def _read(http: h11.Connection, reader: asyncio.StreamReader) -> ProbeResponse:
-    """The final answer with the beginning of its body. Raises RemoteProtocolError and ConnectionError."""
+    """The final answer with the beginning of its body. Raises RemoteProtocolError and OSError."""
     status, location, body = 0, b"", b""
     while len(body) < BODY_LIMIT:
         event = http.next_event()

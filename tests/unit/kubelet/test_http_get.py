@@ -5,11 +5,15 @@ answers.
 from __future__ import annotations
 
 import asyncio
+import socket
+import ssl
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from component_base.pki import CertificateAuthority, Usage
 from kubelet.pod import ExecAction, HTTPGetAction, LifecycleHandler, Probe
 from kubelet.prober.check import Outcome, ProbeTarget, check_http
 from kubelet.prober.workers import Prober
@@ -180,3 +184,21 @@ async def test_a_hook_for_https_reaches_a_server_without_it() -> None:
     await hook(made, events, scheme="HTTPS")
     listening.close()
     assert events.reasons == ["LifecycleHTTPFallback"]
+
+
+async def test_a_server_that_wants_a_certificate_fails_the_probe(tmp_path: Path) -> None:
+    """With TLS 1.3 it says so after the handshake. An error would end the probe's task for good."""
+    CertificateAuthority.create("ca").issue("pod", usages=Usage.SERVER).write(tmp_path / "crt", tmp_path / "key")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "crt", tmp_path / "key")
+    context.verify_mode = ssl.CERT_REQUIRED
+    with socket.create_server(("127.0.0.1", 0)) as listening:
+        probe = HTTPGetAction(port=listening.getsockname()[1], scheme="HTTPS")
+        probing = asyncio.create_task(check_http(probe, TARGET, 30))
+        plain, _ = await asyncio.to_thread(listening.accept)
+        with context.wrap_socket(plain, server_side=True, do_handshake_on_connect=False) as server:
+            with pytest.raises(ssl.SSLError):
+                await asyncio.to_thread(server.do_handshake)
+            found = await probing
+    assert found.ok is False
+    assert "certificate required" in found.output

@@ -28,8 +28,8 @@ MOST_SAID = 1024
 class DeviceHealth:
     def __init__(self, clock: Clock, changed: Callable[[], None]) -> None:
         self._clock, self._changed = clock, changed
-        #: By driver, pool and device: what is told, and until when it counts.
-        self._told: dict[tuple[str, str, str], tuple[api.DeviceHealth, float]] = {}
+        #: When it was told, and what, by driver, pool and device. For each socket: during an update, a driver has two.
+        self._told: dict[str, tuple[float, dict[tuple[str, str, str], api.DeviceHealth]]] = {}
         #: By the driver's socket.
         self._watches: dict[str, asyncio.Task[None]] = {}
 
@@ -49,28 +49,26 @@ class DeviceHealth:
             channel = Http2Channel(f"unix://{socket}")
             try:
                 async for answer in channel.stream(service, "NodeWatchResources", api.NodeWatchResourcesRequest()):
-                    self._note(driver, answer.devices)
+                    self._note(driver, socket, answer.devices)
             except RpcError as error:
                 log.debug("the health of the devices of %s: %s", driver, error)
             finally:
-                self._note(driver, ())
+                self._note(driver, socket, ())
                 await channel.close()
             await self._clock.sleep(AGAIN)
 
-    def _note(self, driver: str, devices: Iterable[api.DeviceHealth]) -> None:
-        now, before = self._clock.monotonic(), {key: one for key, (one, _) in self._told.items() if key[0] == driver}
-        told = {(driver, one.device.pool_name, one.device.device_name): one for one in devices}
-        for key in before.keys() - told.keys():
-            del self._told[key]
-        for key, one in told.items():
-            self._told[key] = one, now + (max(one.health_check_timeout_seconds, 0) or FRESH)
+    def _note(self, driver: str, socket: str, devices: Iterable[api.DeviceHealth]) -> None:
+        _, before = self._told.pop(socket, (0.0, {}))
+        if told := {(driver, one.device.pool_name, one.device.device_name): one for one in devices}:
+            self._told[socket] = self._clock.monotonic(), told  # the newest is last
         if told != before:
             self._changed()
 
     def of(self, driver: str, pool: str, device: str) -> Obj:
         """As a pod's status shows it."""
-        told, until = self._told.get((driver, pool, device), (api.DeviceHealth(), 0.0))
-        if until < self._clock.monotonic():
+        key, news = (driver, pool, device), reversed(self._told.values())
+        at, told = next(((at, devices[key]) for at, devices in news if key in devices), (0.0, None))
+        if told is None or at + (max(told.health_check_timeout_seconds, 0) or FRESH) < self._clock.monotonic():
             return {"health": "Unknown"}
         shown: Obj = {"health": api.HealthStatus.Name(told.health).capitalize()}
         if text := told.message:

@@ -6,6 +6,7 @@ import asyncio
 import os
 import socket
 from collections.abc import AsyncIterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -25,6 +26,8 @@ from skiff_pb.dra import v1_pb2 as dra
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.pods import make_pod
+from tests.unit.kubelet.turns import settled
+from tests.waiting import until
 
 CLAIMS = "/apis/resource.k8s.io/v1/namespaces/default/resourceclaims"
 DRIVER = "x.dev"
@@ -268,3 +271,27 @@ async def test_without_its_driver_a_node_offers_no_devices(bench: Bench) -> None
         await listed()
     assert not await listed()
     task.cancel()
+
+
+async def test_devices_stay_healthy_when_the_old_pod_of_their_driver_ends(bench: Bench) -> None:
+    """During a rolling update both run, each with sockets of its own."""
+    successor, endpoint = FakeDriver(), str(bench.folder / "new.sock")
+    host = Http2Host([RpcService(one, successor) for one in HEALTH.values()])
+    host.add_listener(f"unix://{endpoint}")
+    await host.start()
+    versions = ["v1beta1.DRAPlugin", *HEALTH]
+    bench.register(*versions)
+    info = registration.PluginInfo(name=DRIVER, endpoint=endpoint, supported_versions=versions)
+    bench.drivers.arrived("new-reg.sock", info)
+    which, shown = health.DeviceIdentifier(device_name="one"), partial(bench.drivers.health.of, DRIVER, "", "one")
+    bench.driver.told.put_nowait([health.DeviceHealth(device=which, health="UNHEALTHY")])
+    await until(lambda: shown() == {"health": "Unhealthy"})
+    successor.told.put_nowait([health.DeviceHealth(device=which, health="HEALTHY")])
+    await until(lambda: shown() == {"health": "Healthy"})
+    bench.drivers.left("reg.sock")
+    await settled()
+    assert shown() == {"health": "Healthy"}
+    bench.drivers.left("new-reg.sock")
+    await settled()
+    assert shown() == {"health": "Unknown"}
+    await host.stop(0)

@@ -8,14 +8,7 @@ from component_base.clock import Clock
 from component_base.pki import KeyPair
 from component_base.rng import Rng
 from kubeclient import certificate_files
-from kubeclient.certificate_request import (
-    CertificateSubject,
-    RequestRefused,
-    Requests,
-    client_wish,
-    obtain,
-    serving_wish,
-)
+from kubeclient.certificate_request import RequestRefused, Requests, client_wish, obtain, serving_wish
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
@@ -36,23 +29,24 @@ async def ensure_identity(settings: KubeletSettings, clock: Clock) -> KubeConfig
     ):
         return KubeConfig.load(settings.kubeconfig)
     bootstrap = KubeConfig.load(settings.bootstrap_kubeconfig)
-    client = RestClient(bootstrap, "kubelet", clock)
-    try:
-        pair = await _until_obtained(client, clock, "client", lambda: client_wish(settings.hostname), CLIENT_RETRY)
-    finally:
-        await client.close()
+    pair = await _until_obtained(lambda: _with_token(settings, clock), clock, "client", CLIENT_RETRY)
     await asyncio.to_thread(certificate_files.write, pem, pair)
     own = settings.kubeconfig, bootstrap, pem, settings.cert_dir
     await asyncio.to_thread(certificate_files.write_kubeconfig, *own)
     return KubeConfig.load(settings.kubeconfig)
 
 
-async def _until_obtained(
-    client: Requests, clock: Clock, kind: str, wish: Callable[[], CertificateSubject], retry: float
-) -> KeyPair:
+async def _with_token(settings: KubeletSettings, clock: Clock) -> KeyPair:
+    """Reads the file each time: somebody may put a new token there."""
+    assert settings.bootstrap_kubeconfig is not None
+    async with RestClient(KubeConfig.load(settings.bootstrap_kubeconfig), "kubelet", clock) as client:
+        return await obtain(client, clock, client_wish(settings.hostname))
+
+
+async def _until_obtained(ask: Callable[[], Awaitable[KeyPair]], clock: Clock, kind: str, retry: float) -> KeyPair:
     while True:
         try:
-            return await obtain(client, clock, wish())
+            return await ask()
         except failures(RequestRefused) as error:
             metrics.RENEWAL_ERRORS[kind].add()
             log.warning("no %s certificate yet, asking again in %.0f s: %s", kind, retry, error)
@@ -69,13 +63,19 @@ async def rotate_client(
 ) -> None:
     """Runs for ever on nodes that have requested their certificate themselves: renews it before it expires."""
     pem = settings.cert_dir / certificate_files.CLIENT
+
+    async def ask() -> KeyPair:
+        if await asyncio.to_thread(certificate_files.read, pem, clock.now()) is None:  # it has ended after all
+            return await _with_token(settings, clock)
+        return await obtain(api, clock, client_wish(settings.hostname))
+
     while True:
-        pair = await asyncio.to_thread(certificate_files.read, pem, clock.now())
-        if pair is None:  # by a clock that is ahead, and may be set right
-            await clock.sleep(SERVER_RETRY)
-            continue
-        await _until(certificate_files.renewal_time(pair, rng), clock)
-        fresh = await _until_obtained(api, clock, "client", lambda: client_wish(settings.hostname), CLIENT_RETRY)
+        if (pair := await asyncio.to_thread(certificate_files.read, pem, clock.now())) is None:
+            await clock.sleep(SERVER_RETRY)  # the clock may be ahead, and be set right
+            pair = await asyncio.to_thread(certificate_files.read, pem, clock.now())
+        if pair is not None:
+            await _until(certificate_files.renewal_time(pair, rng), clock)
+        fresh = await _until_obtained(ask, clock, "client", CLIENT_RETRY)
         await asyncio.to_thread(certificate_files.write, pem, fresh)
         try:
             await renewed(KubeConfig.load(settings.kubeconfig))
@@ -106,11 +106,13 @@ class ServingCertificate:
         """Renews for ever if the cluster signs the certificate; the server notices the new files by itself."""
         if not self._settings.rotate_server_certificates or self._settings.tls_cert_file is not None:
             return
-        path, node = self._settings.cert_dir / certificate_files.SERVER, self._settings.hostname
+        path, node, clock = self._settings.cert_dir / certificate_files.SERVER, self._settings.hostname, self._clock
         while True:
-            kept = await asyncio.to_thread(certificate_files.read, path, self._clock.now())
+            kept = await asyncio.to_thread(certificate_files.read, path, clock.now())
             if kept is not None and certificate_files.serves(kept, ips()):
-                await _until(certificate_files.renewal_time(kept, rng), self._clock)
-            pair = await _until_obtained(api, self._clock, "server", lambda: serving_wish(node, ips()), SERVER_RETRY)
+                await _until(certificate_files.renewal_time(kept, rng), clock)
+            pair = await _until_obtained(
+                lambda: obtain(api, clock, serving_wish(node, ips())), clock, "server", SERVER_RETRY
+            )
             await asyncio.to_thread(certificate_files.write, path, pair)
             await asyncio.to_thread(pair.write, self.certificate, self.key)

@@ -1,17 +1,21 @@
 """Certificates are requested, stored and renewed; flags decide where."""
 
 import base64
+import json
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from cryptography import x509
 
+from apimachinery.errors import StatusError
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rng import seeded
 from kubeclient import certificate_files
 from kubeclient.certificate_request import RequestRefused, client_wish, obtain, serving_wish, signing_request
-from kubeclient.kubeconfig import KubeConfig
+from kubeclient.kubeconfig import KubeConfig, document
 from kubelet.credentials.bootstrap import ServingCertificate, rotate_client
 from kubelet.settings import KubeletSettings, flags, from_flags, parse_taints
 from tests.manual_clock import ManualClock
@@ -184,3 +188,29 @@ async def test_the_client_certificate_is_renewed_before_it_ends(tmp_path: Path, 
     assert used[0].client_certificate is not None
     assert kept.certificate.strip() in used[0].client_certificate
     assert kept.certificate.strip() != first.certificate.strip()
+
+
+@pytest.mark.parametrize("days", [0, 11])
+async def test_a_node_whose_certificate_has_ended_asks_with_its_token_again(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, days: int
+) -> None:
+    """It was cut off from the apiserver until then, or its host has slept."""
+    clock, pem = QuickClock(NOW + days * 86400), tmp_path / certificate_files.CLIENT
+    signer = Signer(ManualClock(NOW))
+    certificate_files.write(pem, signer.authority.issue("system:node:n", ["system:nodes"], days=10))
+    own, token = tmp_path / "kubelet.conf", tmp_path / "bootstrap.conf"
+    certificate_files.write_kubeconfig(own, KubeConfig("https://192.0.2.1:6443", None), pem, tmp_path)
+    token.write_text(json.dumps(document({"server": "https://192.0.2.1:6443"}, {"token": "t"}, "default")))
+    monkeypatch.setattr("kubelet.credentials.bootstrap.RestClient", lambda *_: nullcontext(signer))
+
+    async def sleep(seconds: float) -> None:
+        assert clock.now() < NOW + 20 * 86400, "it has got no new certificate"
+        clock.advance(3600)
+
+    monkeypatch.setattr(clock, "sleep", sleep)
+    refusing = AsyncMock(**{"create.side_effect": StatusError(401, "Unauthorized", "Unauthorized")})
+    settings = KubeletSettings("n", kubeconfig=own, bootstrap_kubeconfig=token, cert_dir=tmp_path)
+    with pytest.raises(EOFError):
+        await rotate_client(settings, refusing, clock, seeded(1), AsyncMock(side_effect=EOFError))
+    assert clock.now() >= NOW + 10 * 86400, "the token is not used before"
+    assert certificate_files.read(pem, clock.now()) is not None

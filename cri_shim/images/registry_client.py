@@ -122,8 +122,8 @@ class RegistryClient:
         else:
             login = (credentials.username, credentials.password) if credentials.username else None
             response = await self._http.get(realm, params=parameters, auth=login)
-        if response.status_code != 200:
-            raise RegistryError(f"the token service {realm} answered {response.status_code}", denied=True)
+        if (code := response.status_code) != 200:
+            raise RegistryError(f"the token service {realm} answered {code}", denied=code < 500 and code != 429)
         document = response.json()
         return f"Bearer {document.get('token') or document.get('access_token') or ''}"
 

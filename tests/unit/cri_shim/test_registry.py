@@ -175,3 +175,15 @@ async def test_a_registry_without_tls_or_without_an_address() -> None:
             await client.manifest("1")
         await client.close()
     listening.close()
+
+
+@pytest.mark.parametrize(("code", "denied"), [(400, True), (401, True), (403, True), (429, False), (503, False)])
+async def test_a_token_service_that_is_busy_denies_nothing(server: SmallServer, code: int, denied: bool) -> None:
+    """What is denied is not tried again, and no image that was loaded here takes its place."""
+    challenge = {"WWW-Authenticate": f'Bearer realm="http://{server.address}/token"'}
+    server.handler = lambda path, headers: (code, {}, b"") if path.startswith("/token") else (401, challenge, b"")
+    client = client_of(server)
+    with pytest.raises(RegistryError, match=f"answered {code}") as failed:
+        await client.manifest("1")
+    await client.close()
+    assert failed.value.denied == denied

@@ -84,9 +84,9 @@ class Processes:
 
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Connects to localhost inside the pod by IPv4, then IPv6: programs may listen only there."""
-        record = self._core.store.sandbox(sandbox_id)
-        if record.id not in self._core.store.live_sandboxes:
-            raise OSError(f"sandbox {record.id} is not running")
+        record = self._core.store.sandboxes.get(sandbox_id)
+        if record is None or record.id not in self._core.store.live_sandboxes:
+            raise OSError(f"sandbox {sandbox_id} is not running")
         refused = []
         for family, address in ((socket.AF_INET, "127.0.0.1"), (socket.AF_INET6, "::1")):
             try:

@@ -1,0 +1,49 @@
+"""Forwarded connections whose one end stops before the other."""
+
+from __future__ import annotations
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+from unittest.mock import Mock
+
+from cri_shim.containers.processes import Processes
+from cri_shim.core import Store
+from cri_shim.streaming.pipes import ConnectionPipe
+from cri_shim.streaming.port_forward import Connect, serve_spdy
+from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
+from tests.spdy_client import ClientSession
+from tests.waiting import SECONDS
+
+
+@asynccontextmanager
+async def forwarded(connect: Connect) -> AsyncIterator[list[SpdyStream]]:
+    """The streams for errors and for data of one connection."""
+    near, far = [ConnectionPipe(*await asyncio.open_connection(sock=end)) for end in socket.socketpair()]
+    client = ClientSession(near)
+    async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as group:
+        tasks = group.create_task(serve_spdy(SpdySession(far), connect)), group.create_task(client.run())
+        yield [await client.open({"streamtype": kind, "port": "80"}) for kind in ("error", "data")]
+        for task in tasks:
+            task.cancel()
+    await asyncio.gather(near.close(), far.close())
+
+
+async def test_a_client_that_has_said_all_still_gets_the_answer() -> None:
+    ours, pods = socket.socketpair()
+    reader, writer = await asyncio.open_connection(sock=pods)
+    async with forwarded(lambda port: asyncio.open_connection(sock=ours)) as (error, data):
+        await data.write(b"question")
+        await data.finish()
+        assert await reader.read() == b"question"
+        writer.write(b"answer")
+        writer.close()
+        assert [await data.read(), await data.read(), await error.read()] == [b"answer", b"", b""]
+
+
+async def test_a_client_is_told_that_its_pod_is_gone() -> None:
+    processes = Processes(Mock(store=Store(Mock())), Mock())
+    async with forwarded(partial(processes.connect, "removed")) as (error, _):
+        assert await error.read() == b"error forwarding port 80: sandbox removed is not running"

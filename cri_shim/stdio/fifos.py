@@ -56,16 +56,18 @@ class FifoWriter:
 
     def __init__(self, path: str) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+        self._turn = asyncio.Lock()  # several clients may be attached, and the loop wakes only the last that waits
 
     async def write(self, data: bytes) -> None:
         view = memoryview(data)
-        while view:
-            if self._descriptor < 0:
-                raise BrokenPipeError("the process's standard input is closed")
-            try:
-                view = view[os.write(self._descriptor, view) :]
-            except BlockingIOError:
-                await _ready(self._descriptor, write=True)
+        async with self._turn:
+            while view:
+                if self._descriptor < 0:
+                    raise BrokenPipeError("the process's standard input is closed")
+                try:
+                    view = view[os.write(self._descriptor, view) :]
+                except BlockingIOError:
+                    await _ready(self._descriptor, write=True)
 
     def close(self) -> None:
         if self._descriptor >= 0:

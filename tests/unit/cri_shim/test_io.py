@@ -295,3 +295,14 @@ async def test_a_full_fifo_makes_the_writer_wait(tmp_path: Path) -> None:
     reader.close()
     with pytest.raises(BrokenPipeError):
         await writer.write(b"x")
+
+
+async def test_two_clients_may_wait_for_room_in_one_input(io: ContainerIO) -> None:
+    reader, size, received = FifoReader(io.stdin_path), 1 << 20, b""
+    async with asyncio.timeout(10), asyncio.TaskGroup() as group:
+        for letter in (b"a", b"b"):
+            group.create_task(io.write_stdin(letter * size))
+        while len(received) < 2 * size:
+            received += await reader.read()
+    reader.close()
+    assert (received.count(b"a"), received.count(b"b")) == (size, size)

@@ -6,6 +6,7 @@ import re
 import struct
 import time
 from collections.abc import Iterator
+from contextlib import suppress
 
 from component_base.shared_trees import open_own
 from cri_shim.stdio.fifos import READ_SIZE
@@ -80,7 +81,7 @@ class LogFile:
 
     def __init__(self, path: str, own: int = 3) -> None:
         self.path, self._own = path, own
-        self._file = -1
+        self._file, self._is_full = -1, False
 
     def open(self) -> None:
         """Called again after the kubelet has renamed the file."""
@@ -99,13 +100,17 @@ class LogFile:
     def append(self, lines: bytes) -> None:
         if self._file < 0 or not lines:
             return
+        view = memoryview(lines)
         try:
-            view = memoryview(lines)
             while view:
                 view = view[os.write(self._file, view) :]
         except OSError as error:
             # With a full disk, lines are lost, but the container continues.
-            logger.warning("log %s cannot be written: %s", self.path, error)
+            if not self._is_full:
+                logger.warning("log %s cannot be written: %s", self.path, error)
+            with suppress(OSError):  # the next line must not go on in the middle of this one
+                self.lines_after(self.length - len(lines) + len(view))
+        self._is_full = bool(view)
 
     def lines_after(self, length: int) -> bytes:
         """The lines since the log had this length. Removes a partial line at which an earlier process was killed."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import subprocess
 import sys
@@ -13,7 +14,7 @@ import pytest
 
 from cri_shim.stdio.container_io import BACKLOG, EARLY_PIECES, ContainerIO, Subscriber
 from cri_shim.stdio.fifos import FifoReader, FifoWriter, make_fifo
-from cri_shim.stdio.log_file import log_line
+from cri_shim.stdio.log_file import LogFile, log_line
 from tests.manual_clock import ManualClock
 from tests.waiting import until
 
@@ -306,3 +307,26 @@ async def test_two_clients_may_wait_for_room_in_one_input(io: ContainerIO) -> No
             received += await reader.read()
     reader.close()
     assert (received.count(b"a"), received.count(b"b")) == (size, size)
+
+
+def test_a_full_disk_leaves_whole_lines_and_one_warning(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    path, write = tmp_path / "c.log", os.write
+    log = LogFile(str(path), 1)
+    log.open()
+    one, lost, later = (log_line("stdout", 0, text) for text in (b"one\n", b"lost\n", b"later\n"))
+
+    def limited(file: int, data: bytes) -> int:
+        if room := len(one) + 10 - log.length:
+            return write(file, data[:room])
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    with monkeypatch.context() as full:
+        full.setattr(os, "write", limited)
+        for lines in (one + lost, lost, lost):
+            log.append(lines)
+    log.append(later)
+    log.close()
+    assert path.read_bytes() == one + later
+    assert len(caplog.records) == 1

@@ -202,16 +202,19 @@ class PolicyService:
 
     def _on_pod(self, pods: Informer[PodAddress], old: PodAddress | None, new: PodAddress | None) -> None:
         assert self._pods is not None
-        if new is None:
-            assert old is not None
-            self._announced.pop(old.metadata.key, None)
-            self._pods.remove(old.metadata.namespace, old.metadata.name)
+        shown = new or old
+        assert shown is not None
+        meta, announced = shown.metadata, self._announced.get(shown.metadata.key)
+        if announced is not None and announced.metadata.uid != meta.uid and (new is None or meta.deletionTimestamp):
+            self._pods.put(announced)  # an earlier pod of its name ends, as in a StatefulSet
+        elif new is None:
+            self._announced.pop(meta.key, None)
+            self._pods.remove(meta.namespace, meta.name)
         elif new != old:
-            announced = self._announced.get(new.metadata.key)
             if announced is not None and new.nodeName == announced.nodeName and new.addresses != announced.addresses:
                 new = msgspec.structs.replace(new, addresses=announced.addresses)
             else:
-                self._announced.pop(new.metadata.key, None)
+                self._announced.pop(meta.key, None)
             self._pods.put(new)
         # The pod may have kept its old address from the one that really has it.
         for address in filter(self._pods.is_free, old.addresses if old is not None else ()):

@@ -49,6 +49,7 @@ class NamedPort(Struct, frozen=True):
 
 
 class PodMeta(BriefMeta, frozen=True):
+    uid: str = ""
     deletionTimestamp: str | None = None
 
 

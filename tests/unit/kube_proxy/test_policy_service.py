@@ -300,6 +300,7 @@ async def test_the_kubelet_and_the_proxy_understand_each_other(tmp_path: Path) -
     assert await kubelet.announce(made, "sandbox", ["10.244.0.2"])
     assert not await kubelet.announce(made, "sandbox", ["10.244.0.2"])
     wanted = {**address("a", "10.244.0.2", app="web"), "ports": [{"name": "http", "port": 80}]}
+    wanted["metadata"]["uid"] = "1"
     assert heard == [msgspec.convert(wanted, PodAddress)]
     assert path.stat().st_mode & 0o777 == 0o600
     server.cancel()
@@ -315,3 +316,30 @@ async def test_without_an_answer_no_container_starts(tmp_path: Path) -> None:
     with pytest.raises(Unanswered, match="does not confirm the pod's NetworkPolicies"):
         await answer
     assert not await PolicyAnnouncer(None, "n1", clock).announce(msgspec.convert(POD, Pod), "sandbox", [])
+
+
+@pytest.mark.parametrize("node", ["n1", "n2"])
+async def test_the_end_of_an_earlier_pod_of_the_same_name_leaves_an_announced_one_isolated(
+    world: World, node: str
+) -> None:
+    """As in a StatefulSet, while this watch lags behind the kubelet's."""
+    old, new = address("a", "10.244.7.7", node), address("a", "10.244.0.2", app="web")
+    old["metadata"]["uid"], new["metadata"]["uid"] = "old", "new"
+    world.api.put(f"{PODS}/a", old)
+    world.deny(app="web")
+    await world.after()
+    answer = asyncio.create_task(world.service.announce(msgspec.convert(new, PodAddress)))
+    await world.after()
+    assert await answer
+    assert "isolated-ingress { 10.244.0.2 : goto" in world.kernel.texts[-1]
+    written = len(world.kernel.texts)
+    world.api.put(f"{PODS}/a", {**old, "metadata": {**old["metadata"], "deletionTimestamp": "2026-01-01T00:00:00Z"}})
+    await world.after()
+    world.api.remove(f"{PODS}/a")
+    await world.after()
+    world.api.put(f"{PODS}/a", {**new, "addresses": []})
+    await world.after()
+    assert world.kernel.texts[written:] == []
+    world.api.remove(f"{PODS}/a")
+    await world.after()
+    assert "delete element ip network-policies isolated-ingress { 10.244.0.2 }" in world.kernel.texts[-1]

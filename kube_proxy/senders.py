@@ -9,6 +9,7 @@ not reach each other by them, but for the questions and answers by which IPv6 fi
 """
 
 import asyncio
+import errno
 import logging
 import socket
 import struct
@@ -168,7 +169,12 @@ def _other_end(kernel: socket.socket, device: Attributes) -> tuple[list[str], li
         return [], []
     space, index = device[_NAMESPACE], device[_OTHER_END]
     links = dump(kernel, _GET_LINKS, bytes(16), attribute(_LINKS_OF, space))
-    cards = [link[_HARDWARE].hex(":") for head, link in links if head[4:8] == index]
-    found = dump(kernel, _GET_ADDRESSES, bytes(8), attribute(_ADDRESSES_OF, space))
+    try:
+        cards = [link[_HARDWARE].hex(":") for head, link in links if head[4:8] == index]
+        found = list(dump(kernel, _GET_ADDRESSES, bytes(8), attribute(_ADDRESSES_OF, space)))
+    except OSError as error:
+        if error.errno != errno.EINVAL:
+            raise
+        return [], []  # the pod has just ended, and its namespace with it
     # Only those of IPv4 have a second one, for the host itself.
     return cards, [str(ip_address(one.get(_LOCAL) or one[_ADDRESS])) for head, one in found if head[4:8] == index]

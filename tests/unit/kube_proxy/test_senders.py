@@ -12,10 +12,13 @@ from ipaddress import ip_address
 
 import pytest
 
+from kube_proxy import senders
+from kube_proxy.dumps import Attributes
 from kube_proxy.netlink.transaction import TableSocket
 from kube_proxy.nft import Nft
 from kube_proxy.senders import Senders
 from tests.unit.kube_proxy.places import Place
+from tests.waiting import eventually
 
 pytestmark = [pytest.mark.root, pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")]
 
@@ -138,3 +141,21 @@ def test_the_same_holds_for_ipv6_whose_neighbours_are_still_found(places: dict[s
     senders = Senders(Nft(), "cbr0", {"ip", "ip6"}, TableSocket().change)
     places[NODE].do(lambda: asyncio.run(senders.look()))
     assert arriving(places, frames) == {"own", "looks for a free address", "asks", "answers"}
+
+
+def test_a_pod_that_ends_meanwhile_leaves_no_other_unguarded(
+    places: dict[str, Place], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    node, devices = places[NODE], senders._devices
+    node.run("ip", "netns", "set", node.name, "auto")  # as after its first pod; or it would get the number of B
+
+    def listed_before_the_end(kernel: socket.socket, bridge: str) -> list[tuple[str, Attributes]]:
+        found = list(devices(kernel, bridge))
+        places.pop(B).close()
+        eventually(lambda: "veth1" not in dict(devices(kernel, bridge)))
+        return found
+
+    monkeypatch.setattr(senders, "_devices", listed_before_the_end)
+    node.do(lambda: asyncio.run(Senders(Nft(), "cbr0", {"ip"}, TableSocket().change).look()))
+    table = ["nft", "list", "table", "bridge", "pod-senders"]
+    assert f'"veth0" . {A}' in node.do(lambda: subprocess.run(table, capture_output=True, text=True, check=True).stdout)

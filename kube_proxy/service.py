@@ -249,9 +249,9 @@ class ProxyService:
         return self._writer.take(self._rules.draft)
 
     async def _look_at_kernel(self) -> None:
-        """Restores what others removed, and looks again at ports on which a program may listen now."""
+        """Restores what others removed, and looks again at ports on which a program may listen now, or no more."""
         self._watch.again_with_addresses()
-        for name in sorted(self._behind):
+        for name in sorted(self._behind | self._checked):
             self._watch.note(name)
         await self._look_at_nodes()
         await self._look_for_table()

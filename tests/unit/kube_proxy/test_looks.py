@@ -2,6 +2,7 @@
 
 import asyncio
 import logging
+import socket
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any
 
@@ -210,3 +211,16 @@ async def test_tables_that_cannot_be_listed_are_an_error_of_nft(monkeypatch: pyt
     monkeypatch.setattr(nft, "connect", refuse)
     with pytest.raises(NftError, match="not permitted"):
         await Nft().has_table("ip", "kube-proxy")
+
+
+async def test_a_port_for_health_checks_is_served_when_it_becomes_free(world: RunningWorld) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as other:
+        number = other.getsockname()[1]
+        spec = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": number}
+        spec |= {"clusterIP": "10.96.0.6", "ports": [{"port": 80, "protocol": "TCP"}]}
+        world.put(SERVICES, {"metadata": {"name": "outer", "namespace": "x"}, "spec": spec})
+        await settled()
+        await world.after(1)
+    await world.after(LOOK_SECONDS)
+    socket.create_connection(("127.0.0.1", number)).close()
+    await world.service.health.stop()

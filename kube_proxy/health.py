@@ -55,6 +55,7 @@ class ServiceHealth:
         self._is_healthy = is_healthy
         self._address = address
         self._servers: dict[int, HttpServer] = {}
+        self._turn = asyncio.Lock()
         self._refused: set[int] = set()
         #: By IP family: port -> namespace, name, addresses of local endpoints that are ready.
         self._local: dict[bool, dict[int, tuple[str, str, set[str]]]] = {}
@@ -67,20 +68,21 @@ class ServiceHealth:
                 of_all_ports = own.setdefault(port, (service.namespace, service.name, set()))[2]
                 of_all_ports.update(e.ip for e in service.endpoints if e.is_local and e.ready)
         self._local[v6] = own
-        wanted = self._local.get(False, {}) | self._local.get(True, {})
-        for port in self._servers.keys() - wanted.keys():
-            await self._servers.pop(port).stop(0)
-        for port in wanted.keys() - self._servers.keys():
-            server = HttpServer(small_app(partial(self._answer, port)), self._address, port)
-            try:
-                await server.start()
-            except OSError as error:
-                if port not in self._refused:
-                    log.warning("health of %s/%s is not served: %s", *wanted[port][:2], error.strerror)
-                self._refused.add(port)
-                continue
-            self._refused.discard(port)
-            self._servers[port] = server
+        async with self._turn:  # the other IP family may be at work
+            wanted = self._local.get(False, {}) | self._local.get(True, {})
+            for port in self._servers.keys() - wanted.keys():
+                await self._servers.pop(port).stop(0)
+            for port in wanted.keys() - self._servers.keys():
+                server = HttpServer(small_app(partial(self._answer, port)), self._address, port)
+                try:
+                    await server.start()
+                except OSError as error:
+                    if port not in self._refused:
+                        log.warning("health of %s/%s is not served: %s", *wanted[port][:2], error.strerror)
+                    self._refused.add(port)
+                    continue
+                self._refused.discard(port)
+                self._servers[port] = server
 
     def _answer(self, port: int, _path: str, _client: str) -> tuple[int, bytes, str, tuple[bytes, bytes]]:
         found = [own[port] for own in self._local.values() if port in own]

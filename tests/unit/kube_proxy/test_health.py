@@ -1,11 +1,14 @@
 """The pages by which load balancers and people learn whether a node's proxy works, and which Services it serves."""
 
+import asyncio
 import socket
 
 import httpx
+import pytest
 
 from kube_proxy.health import ServiceHealth, proxy_health
 from kube_proxy.rules.service_map import Endpoint, ServicePort
+from tests.integration.ports import free_ports
 from tests.manual_clock import ManualClock
 
 
@@ -41,3 +44,13 @@ async def test_a_load_balancer_sends_requests_while_any_port_of_the_service_has_
             assert (answer.status_code, answer.json()["localEndpoints"]) == (code, count)
             assert answer.headers["X-Load-Balancing-Endpoint-Weight"] == str(count)
     await health.stop()
+
+
+async def test_both_ip_families_may_open_and_close_ports_at_once(caplog: pytest.LogCaptureFixture) -> None:
+    ports = [ServicePort("x", f"s{n}", "", "tcp", 80, "10.96.0.5", health_check_node_port=n) for n in free_ports(4)]
+    health = ServiceHealth(lambda: True, "127.0.0.1")
+    for wanted in (ports, []):
+        await asyncio.gather(*(health.update(wanted, v6) for v6 in (False, True)))
+    assert not caplog.records
+    for port in ports:
+        socket.create_server(("127.0.0.1", port.health_check_node_port)).close()

@@ -86,8 +86,11 @@ class HaproxyProcess:
             await self._master_listens()
             os.kill(pid, signal.SIGUSR2)
         else:
-            self._child = await self._run("-W")
-            write_file(self._pid_file, f"{self._child.pid} {birth(self._child.pid)}\n".encode(), 0o644)
+            self._child = child = await self._run("-W")
+            assert child.stdin is not None
+            with child.stdin:
+                write_file(self._pid_file, f"{child.pid} {birth(child.pid)}\n".encode(), 0o644)
+                child.stdin.write(b"\n")
         for _ in range(int(PATIENCE_SECONDS / LOOK_SECONDS)):
             if await self.worker() not in ("", before):
                 return
@@ -128,12 +131,14 @@ class HaproxyProcess:
         log = self.folder / LOG
         if mode == "-c":
             log.write_bytes(b"")
+        else:  # it begins when its id is noted, and never if this service is killed before: nobody would find it
+            command = ["sh", "-c", 'read -r _ && exec "$@"', "sh", *command]
         try:
             with log.open("ab") as output:
                 return await asyncio.to_thread(
                     subprocess.Popen,
                     command,
-                    stdin=subprocess.DEVNULL,
+                    stdin=subprocess.PIPE if master else subprocess.DEVNULL,
                     stdout=output,
                     stderr=output,
                     start_new_session=True,

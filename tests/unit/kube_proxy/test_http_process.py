@@ -1,0 +1,45 @@
+"""No HAProxy runs that the next service would not find: it would share the ports, and lead by old routes for ever."""
+
+from __future__ import annotations
+
+import asyncio
+import errno
+import os
+import shutil
+import signal
+from unittest.mock import Mock
+
+import pytest
+
+from component_base.processes import birth
+from tests.unit.kube_proxy.outside import WEB, Outside
+from tests.waiting import until
+
+pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
+
+
+async def test_the_worker_ends_with_a_master_that_is_killed(outside: Outside) -> None:
+    outside.publish(WEB)
+    await outside.proxy.sync()
+    worker = int(await outside.process.worker())
+    os.kill(outside.runs(), signal.SIGKILL)
+    await outside.process.ended()
+    await until(lambda: not birth(worker))
+
+
+async def test_a_process_whose_id_is_not_noted_does_not_begin(
+    outside: Outside, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The disk is full, or the service is killed at this moment."""
+    monkeypatch.setattr("kube_proxy.http.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    outside.publish(WEB)
+    with pytest.raises(OSError, match="full"):
+        await outside.proxy.sync()
+    child = outside.process._child
+    assert child is not None
+    try:
+        while child.poll() is None:
+            assert not await outside.process.worker()
+            await asyncio.sleep(0.01)
+    finally:
+        child.terminate()

@@ -6,6 +6,7 @@ import threading
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import dataclass
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -162,15 +163,12 @@ class Book:
 class PodClaims:
     def __init__(self, root: Path, api: Api, drivers: DeviceDrivers) -> None:
         self._root, self._api, self._drivers = root, api, drivers
-        self._known: Book | None = None
         #: The uids of claims whose devices are being given back.
         self._leaving: set[str] = set()
 
-    @property
+    @cached_property
     def _book(self) -> Book:
-        if self._known is None:
-            self._known = Book(self._root)
-        return self._known
+        return Book(self._root)
 
     async def prepare(self, pod: Pod) -> None:
         """Called before the pod's sandbox is created. Raises ClaimError with upstream's message."""

@@ -50,9 +50,7 @@ class NotTLS(NoAnswer):
 
 def resolve_port(port: int | str, container: Container) -> int:
     """Raises ValueError if the container has no port of that name."""
-    if isinstance(port, int):
-        return port
-    if port.isdigit():
+    if isinstance(port, int) or port.isdigit():
         return int(port)
     for declared in container.ports or ():
         if declared.name == port:

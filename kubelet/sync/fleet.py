@@ -167,29 +167,20 @@ class PodFleet:
             if uid not in self.workers and uid not in self._orphans:
                 self._orphans.add(uid)
                 metrics.ORPHANS.add()
+                log.info("stopping %s, which is no pod of this node any more", pod.full_name)
                 spawn(self._bury(pod), f"orphan {pod.full_name}")
         for uid in parts.volumes.present():
             if uid not in self.workers and uid not in held and uid not in self._orphans:
                 self._orphans.add(uid)
-                spawn(self._clear(uid), f"volumes of pod {uid}")
+                spawn(self._bury(_pod_of({POD_UID: uid}, {})), f"volumes of pod {uid}")
         known = ChainMap[str, Any](self.workers, held)  # also has pods that come meanwhile
         await asyncio.to_thread(_sweep_files, parts, known)
         await parts.devices.release_unknown(known)
         await parts.claims.release_unknown(known)
 
-    async def _clear(self, uid: str) -> None:
-        """Removes what is left of a pod's volumes. One whose driver hangs or is gone does not stop the others."""
-        try:
-            await self._parts.volumes.tear_down(uid)
-        except (VolumeError, OSError) as error:
-            log.warning("cannot remove the volumes of pod %s yet: %s", uid, error)
-        finally:
-            self._orphans.discard(uid)
-
     async def _bury(self, pod: Pod) -> None:
-        """Ends a pod that only the runtime still knows."""
+        """Ends a pod of which only containers or volumes are left. One whose driver hangs does not stop the others."""
         parts = self._parts
-        log.info("stopping %s, which is no pod of this node any more", pod.full_name)
         try:
             await parts.stopper.stop_pod(pod, await observe_pod(parts.runtime, pod.uid))
             await parts.volumes.tear_down(pod.uid)

@@ -116,9 +116,8 @@ class Senders:
             added: dict[str, set[str]] = {name: set() for name in self._sets}
             for name in devices.keys() - present[DEVICES]:
                 cards, addresses = _other_end(kernel, devices[name])
-                if self._families <= {
-                    "ip6" if ":" in a else "ip" for a in addresses if a[:4] != "fe80"
-                }:  # otherwise CNI is not ready
+                families = {"ip6" if ":" in one else "ip" for one in addresses if one[:4] != "fe80"}
+                if self._families <= families:  # otherwise CNI is not ready
                     added[DEVICES].add(name)
                     added[CARDS] |= {f"{name} . {one}" for one in cards}
                     for one in addresses:

@@ -56,7 +56,7 @@ class PolicyService:
         #: The pods that the kubelet has announced, until the apiserver shows the same addresses; by namespace/name.
         self._announced: dict[str, PodAddress] = {}
         #: Callers that wait until the kernel has the present rules.
-        self._waiting: list[asyncio.Future[None]] = []
+        self._waiting: list[asyncio.Event] = []
         self._pods: Pods | None = None
 
     async def announce(self, pod: PodAddress) -> bool:
@@ -70,10 +70,9 @@ class PolicyService:
             return False
         if self._pods is not None:
             self._pods.put(pod)
-        done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiting.append(done)
+        self._waiting.append(done := asyncio.Event())
         self._changed.set()
-        await done
+        await done.wait()
         return True
 
     async def run(self) -> None:
@@ -87,7 +86,7 @@ class PolicyService:
                 if len(self._policies):
                     await self._enforce()
                 is_removed = await self._remove_table()
-                _release(self._taken())
+                self._release(len(self._waiting))
                 if not len(self._policies):
                     if is_removed:
                         await self._changed.wait()
@@ -157,7 +156,7 @@ class PolicyService:
         next_look = self._clock.monotonic() + LOOK_SECONDS
         while len(self._policies):
             self._changed.clear()
-            waiting = self._taken()
+            served = len(self._waiting)  # those that come meanwhile need the next transaction
             try:
                 if self._clock.monotonic() >= next_look:
                     next_look = self._clock.monotonic() + LOOK_SECONDS
@@ -166,10 +165,9 @@ class PolicyService:
                 await self._writer.write(self._writer.take(draft))
             except NftError as error:
                 log.error("the kernel refused the rules for NetworkPolicies, all are written again: %s", error)
-                self._waiting += waiting
                 await self._clock.sleep(RETRY_SECONDS)
                 continue
-            _release(waiting)
+            self._release(served)
             await self._clock.sleep(PAUSE_SECONDS)
             await wait_at_most(next_look - self._clock.monotonic(), self._changed, self._clock)
 
@@ -182,9 +180,9 @@ class PolicyService:
             return False
         return True
 
-    def _taken(self) -> list[asyncio.Future[None]]:
-        waiting, self._waiting = self._waiting, []
-        return waiting
+    def _release(self, count: int) -> None:
+        for _ in range(count):
+            self._waiting.pop(0).set()
 
     def _on_policy(self, old: NetworkPolicy | None, new: NetworkPolicy | None) -> None:
         if self._pods is not None and new is not None:
@@ -228,9 +226,3 @@ def _filters_bridges() -> bool:
         return BRIDGE_SWITCH.read_text().strip() == "1"
     except OSError:
         return False
-
-
-def _release(waiting: list[asyncio.Future[None]]) -> None:
-    for one in waiting:
-        if not one.done():
-            one.set_result(None)

@@ -139,11 +139,9 @@ class RegistryClient:
 
 async def _skipping(chunks: AsyncIterator[bytes], skip: int) -> AsyncIterator[bytes]:
     async for chunk in chunks:
-        if skip >= len(chunk):
-            skip -= len(chunk)
-            continue
-        yield chunk[skip:] if skip else chunk
-        skip = 0
+        if rest := chunk[skip:]:
+            yield rest
+        skip = max(0, skip - len(chunk))
 
 
 def _base_url(domain: str, insecure: Sequence[str]) -> str:

@@ -108,22 +108,15 @@ class CommandChannels:
 def status_bytes(exit_code: int, failure: str | None, version: str) -> bytes:
     """The last message on the error channel, in the format of the protocol version."""
     structured = version.startswith(("v4", "v5"))
+    text, status = "", dict[str, object](metadata={}, status="Success")
     if failure is not None:
         text = failure
-        status: dict[str, object] = {
-            "metadata": {},
-            "status": "Failure",
-            "reason": "InternalError",
-            "message": f"Internal error occurred: {text}",
-            "code": 500,
-        }
+        status.update(status="Failure", reason="InternalError", message=f"Internal error occurred: {text}", code=500)
         status["details"] = {"causes": [{"message": text}]}
     elif exit_code:
         text = f"command terminated with non-zero exit code: exit status {exit_code}"
-        status = {"metadata": {}, "status": "Failure", "reason": "NonZeroExitCode", "message": text}
+        status.update(status="Failure", reason="NonZeroExitCode", message=text)
         status["details"] = {"causes": [{"reason": "ExitCode", "message": str(exit_code)}]}
-    else:
-        text, status = "", {"metadata": {}, "status": "Success"}
     return json.dumps(status, separators=(",", ":")).encode() if structured else text.encode()
 
 

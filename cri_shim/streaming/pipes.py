@@ -80,7 +80,7 @@ class WebSocketPipe:
     """The server's side of a WebSocket; each `receive` returns the payload of one message."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._reader, self._writer = reader, writer
+        self._wire = ConnectionPipe(reader, writer)
         self._protocol = ServerProtocol(max_size=MAX_MESSAGE)
         self._messages: list[bytes] = []
         self._parts: list[bytes] = []
@@ -121,11 +121,7 @@ class WebSocketPipe:
 
     async def receive(self) -> bytes:
         while not self._messages:
-            try:
-                data = await self._reader.read(READ_SIZE)
-            except ConnectionError:
-                return b""
-            if data:
+            if data := await self._wire.receive():
                 self._protocol.receive_data(data)
             else:
                 self._protocol.receive_eof()
@@ -174,13 +170,11 @@ class WebSocketPipe:
         return "base64" in (self.subprotocol or "")
 
     async def close(self) -> None:
-        try:
+        with contextlib.suppress(WebSocketException, OSError):
             self._protocol.send_close(1000)
             await self._flush()
-            self._writer.write_eof()
-        except (WebSocketException, OSError):
-            pass
+            await self._wire.close()
 
     async def _flush(self) -> None:
         if data := b"".join(self._protocol.data_to_send()):
-            await write(self._writer, data)
+            await self._wire.send(data)

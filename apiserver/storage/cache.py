@@ -184,7 +184,7 @@ class ResourceCache:
         self._window_bytes = 0
         #: All changes after this revision are still kept.
         self.floor = 0
-        #: The revision of this resource's last change.
+        #: Nothing has changed here after this revision.
         self.revision = 0
         self.loaded = False
         #: Whether it has each change as soon as the feed has.
@@ -257,8 +257,8 @@ class ResourceCache:
         self._lookups.clear()
         self.changes.clear()
         self._window_bytes = 0
-        self.floor, self._loaded_at = began or revision, revision
-        self.revision = max((e.revision for e in fresh.values()), default=revision)
+        self.floor = self.revision = began or revision  # not that of the newest entry: a deletion may have followed
+        self._loaded_at = revision
         self.loaded, self._read_again = True, False
         for reset in list(self.resets):
             reset()

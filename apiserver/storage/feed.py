@@ -329,7 +329,7 @@ class Feed:
                 while cache.at(revision) < revision:
                     await cache.progress()
         is_dropped = cache not in self._routes.get(cache.prefix, ())
-        if is_dropped and self._changed.get(cache.prefix, 0) > max(cache.revision, cache.floor):
+        if is_dropped and self._changed.get(cache.prefix, 0) > cache.revision:
             raise initializing("the definition has just changed")
 
     async def _brought(self, revision: int) -> None:

@@ -154,6 +154,21 @@ async def test_a_past_revision_is_not_shown_with_later_changes(query: ListQuery)
     assert [entry.name for entry in found.entries] == ["x", "y"]
 
 
+@pytest.mark.parametrize("began", [0, 11])
+@pytest.mark.parametrize(
+    "query", [ListQuery("a", revision=10, match=EXACT), ListQuery("a", token=Token(10, "a/"))], ids=["exact", "page"]
+)
+async def test_a_past_revision_has_what_was_deleted_before_the_cache_was_filled(query: ListQuery, began: int) -> None:
+    """So it is after a restart of the apiserver: no object that is left tells of the deletion."""
+    unused: Any = None
+    cache, feed = ResourceCache("/registry/configmaps/", Indexer()), Feed(unused, ManualClock())
+    cache.load([("a/y", value("y"), 2, 0)], 12, 0.0, began)
+    feed.revision = 12
+    store: Any = BusyStore(cache)
+    found = await Lister(store, feed).list(cache, query)
+    assert [entry.name for entry in found.entries] == ["x", "y"]
+
+
 def test_events_before_the_load_wait_for_it() -> None:
     made = ResourceCache("/registry/configmaps/", Indexer())
     made.apply("a/old", value("old"), 3, 0, 0.0)

@@ -64,8 +64,6 @@ class Feed:
         #: By storage prefix: the last revision with a change there, if the feed has seen one.
         self._changed: dict[str, int] = {}
         self._began = 0
-        #: The revision of the event that is being applied to the caches.
-        self._taking = 0
         self._loading: dict[str, asyncio.Task[None]] = {}
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._sequence = 0
@@ -270,7 +268,7 @@ class Feed:
 
         began = max(self._began, self._changed.get(cache.prefix, 0))
         try:
-            revision = await self._read(cache.prefix, take, max(self.revision, self._taking))
+            revision = await self._read(cache.prefix, take, self.revision)
         except RpcError:
             if not cache.loaded:  # the next request makes a new one
                 self._drop(cache)
@@ -296,7 +294,6 @@ class Feed:
         for kv in changes:
             key = kv.key.decode("utf-8", "replace")
             caches = self._route(key)
-            self._taking = kv.mod_revision
             prefix = caches[0].prefix if caches else self._prefix(key)
             self._changed[prefix] = kv.mod_revision
             received[prefix] = received.get(prefix, 0) + 1

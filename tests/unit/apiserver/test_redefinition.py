@@ -234,3 +234,26 @@ async def test_a_policy_finds_its_parameters_before_any_client_has_asked_for_the
     unused: Any = None
     found = await store._params(server.things(), {"selector": {}, "parameterNotFoundAction": "Allow"}, unused)
     assert [one["metadata"]["name"] for one in found if one] == ["limit"]
+
+
+async def test_a_kind_gets_its_cache_after_the_store_was_set_back(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Nothing has been written since, so the last event is of a revision that the store does not have."""
+    server = Server()
+    store, read = server.store, server.store.range
+
+    async def strict(key: bytes, end: bytes, limit: int, revision: int) -> RangeResult:
+        if revision > store.newest:
+            raise RpcError(Code.OUT_OF_RANGE, "mvcc: required revision is a future revision")
+        return await read(key, end)
+
+    monkeypatch.setattr(store, "range", strict)
+    store.put(DEFINITION, definition())
+    store.put(THINGS + "a", thing("a"))
+    backup = dict(store.kvs), store.newest
+    store.put(DEFINITION, None)
+    await turns()
+    store.kvs, store.newest = backup
+    await server.feed._load()
+    await turns()
+    await server.feed.prepared(server.things())
+    assert list(server.feed.cache(server.things()).entries) == ["a"]

@@ -223,10 +223,10 @@ class Feed:
         now = self._clock.monotonic()
         for name, cache in known.items():
             if self._caches.get(name) is cache:
-                cache.load(found.pop(name), revision, now, max(self._began, self._changed.get(cache.prefix, 0)))
+                cache.load(found.pop(name), revision, now, self._changed.get(cache.prefix, self._began))
                 await asyncio.sleep(0)
-        for name in [one for one, cache in self._caches.items() if known.get(one) is not cache]:
-            self._loading[name] = spawn(self._load_one(self._caches[name]), f"load {name}")
+        for cache in [one for name, one in self._caches.items() if known.get(name) is not one]:
+            self._drop(cache)  # it was made meanwhile, at the earlier revision; the next request makes a new one
         if revision < self.revision:
             log.warning(
                 "the store went back from revision %d to %d: it was restored or replaced", self.revision, revision
@@ -266,7 +266,7 @@ class Feed:
         async def take(kvs: list[KeyValue]) -> None:
             items.extend((kv.key.decode()[len(cache.prefix) :], kv.value, kv.mod_revision, kv.lease) for kv in kvs)
 
-        began = max(self._began, self._changed.get(cache.prefix, 0))
+        began = self._changed.get(cache.prefix, self._began)
         try:
             revision = await self._read(cache.prefix, take, self.revision)
         except RpcError:
@@ -326,7 +326,7 @@ class Feed:
                 while cache.at(revision) < revision:
                     await cache.progress()
         is_dropped = cache not in self._routes.get(cache.prefix, ())
-        if is_dropped and self._changed.get(cache.prefix, 0) > cache.revision:
+        if is_dropped and self._changed.get(cache.prefix, self._began) > cache.revision:
             raise initializing("the definition has just changed")
 
     async def _brought(self, revision: int) -> None:

@@ -65,6 +65,7 @@ class Store:
         #: Reads of ranges wait for it.
         self.answers = asyncio.Event()
         self.answers.set()
+        self.is_watched = True
 
     def put(self, key: str, obj: Obj | None) -> None:
         self._write(key.encode(), None if obj is None else encoding.for_storage(obj))
@@ -78,7 +79,8 @@ class Store:
         kv = self.kvs[key] = KeyValue(key, value or b"", self.newest, is_deleted=value is None)
         if value is None:
             del self.kvs[key]
-        self.feed._take([kv])
+        if self.is_watched:
+            self.feed._take([kv])
         return kv.mod_revision
 
     async def swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> int:
@@ -257,3 +259,33 @@ async def test_a_kind_gets_its_cache_after_the_store_was_set_back(monkeypatch: p
     await turns()
     await server.feed.prepared(server.things())
     assert list(server.feed.cache(server.things()).entries) == ["a"]
+
+
+async def test_a_kind_that_is_found_when_everything_is_read_again_loses_no_change() -> None:
+    server = Server()
+    store = server.store
+    store.is_watched = False
+    store.put(DEFINITION, definition())
+    await server.feed._load()
+    store.is_watched = True
+    store.answers.clear()
+    await turns()
+    store.put(THINGS + "a", thing("a"))
+    store.answers.set()
+    await turns()
+    await server.feed.prepared(server.things())
+    assert list(server.feed.cache(server.things()).entries) == ["a"]
+
+
+async def test_a_list_lacks_nothing_if_the_new_definition_is_found_when_everything_is_read_again() -> None:
+    server = Server()
+    server.store.put(DEFINITION, definition())
+    await server.feed.prepared(server.things())
+    unused: Any = None
+    listing = Lister(unused, server.feed).list(server.feed.cache(server.things()), ListQuery())
+    server.store.is_watched = False
+    server.store.put(DEFINITION, definition(generation=2))
+    server.store.put(THINGS + "a", thing("a"))
+    await server.feed._load()
+    with pytest.raises(errors.StatusError, match="the definition has just changed"):
+        await listing

@@ -76,11 +76,11 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     make = partial(WatchGroup, sees, renderer.event, everything=not namespace and matches is None, after=after)
     hint = chosen.hint or (("field", "metadata.namespace", namespace) if namespace else None)
     group = hub.join(view, make, watcher, hint)
-    past = chunks(group.initial(watcher, entries, changes))
-    past = itertools.chain([next(past, b"")], past)  # render the first piece before any live event
     stream = WatchStream(core, exchange, cache, watcher, renderer, timeout, options.bookmarks, after, packed)
     core.traffic.opened(watcher, exchange)
     try:
+        past = chunks(group.initial(watcher, entries, changes))
+        past = itertools.chain([next(past, b"")], past)  # render the first piece before any live event
         await stream.run(past, at if initial else None, media_type)
     finally:
         core.traffic.closed(watcher)

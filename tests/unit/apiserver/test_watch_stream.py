@@ -1,4 +1,4 @@
-"""A watch without events: it sends bookmarks when they are due, and ends in time."""
+"""A watch sends bookmarks when they are due, ends in time, and leaves nothing behind."""
 
 from types import SimpleNamespace
 from typing import Any
@@ -8,12 +8,14 @@ import pytest
 
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
+from apiserver.request.exchange import Exchange
 from apiserver.request.head import Representation
+from apiserver.request.traffic import Traffic
 from apiserver.storage.feed import Feed, too_large
 from apiserver.verbs.render import Renderer
-from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since
+from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since, watch
 from kinds import table
-from kinds.resources import RESOURCES
+from kinds.resources import RESOURCES, require
 from tests.manual_clock import ManualClock
 
 
@@ -81,6 +83,28 @@ async def test_a_read_that_has_given_up_leaves_nothing_behind(monkeypatch: pytes
     with pytest.raises(StatusError, match="Too large resource version"):
         await feed.reached(1 << 60)
     assert feed._waiting == []
+
+
+async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind() -> None:
+    """Its client would ask again every second, and each watcher that stays would collect all events."""
+    unused: Any = None
+    info, clock = require("v1", "configmaps"), ManualClock()
+    feed = Feed(unused, clock)
+    stored = b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"x","namespace":"a"}}'
+    feed.cache(info).load([("a/x", stored, 2, 0)], 2, 0.0)
+
+    def event(*_: Any) -> bytes:
+        raise ValueError("no form")
+
+    renderer = SimpleNamespace(view=(), event=event)
+    core: Any = SimpleNamespace(
+        feed=feed, clock=clock, traffic=Traffic(clock, feed.times), renderer=lambda *_: renderer
+    )
+    query = b"watch=1&resourceVersion=0&timeoutSeconds=60"
+    scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}
+    with pytest.raises(ValueError, match="no form"):
+        await watch(core, Exchange(scope, unused, unused), info)
+    assert feed.hub(info).watchers == 0
 
 
 @pytest.mark.parametrize("info", [one for one in RESOURCES if one.is_stored], ids=lambda one: one.group_resource)

@@ -209,7 +209,7 @@ class WatchStream:
             now = clock.monotonic() + TIMER_SLACK
             if now >= self.end:
                 return
-            if not woken and self.bookmarks and now >= until:
+            if not (woken or data) and self.bookmarks and now >= until:  # while data were sent, more may have come
                 final = final or now >= self.end - BEFORE_END_SECONDS
                 marked = now
                 at = self.cache.at(self.core.feed.revision)

@@ -12,6 +12,7 @@ from apiserver.request.exchange import Exchange
 from apiserver.request.head import Representation
 from apiserver.request.traffic import Traffic
 from apiserver.storage.feed import Feed, too_large
+from apiserver.storage.watchers import Watcher
 from apiserver.verbs.render import Renderer
 from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since, watch
 from kinds import table
@@ -59,6 +60,33 @@ async def test_a_quiet_watch_has_few_bookmarks_and_ends_in_time(early: float, ti
     assert len(sent) == bookmarks
     assert not sent or sent[-1] - began == pytest.approx(timeout - BEFORE_END_SECONDS, abs=0.01)
     assert clock.monotonic() - began == pytest.approx(timeout, abs=0.01)
+
+
+async def test_a_bookmark_overtakes_no_event_of_a_slow_client() -> None:
+    """If its connection broke after the bookmark, the client would go on from there and never get the event."""
+    clock, feed = ManualClock(), SimpleNamespace(revision=7)
+    sent: list[bytes] = []
+
+    class Waited(Watcher):
+        async def wait(self, seconds: float) -> bool:
+            if not self._pending:
+                clock.advance(seconds)
+            return bool(self._pending)
+
+    async def send(message: Any) -> None:
+        """While it waits for the client, the next change arrives."""
+        sent.extend(message["body"].split())
+        if feed.revision < 9:
+            feed.revision += 1
+            watcher.push(b"event-%d " % feed.revision)
+
+    watcher = Waited()
+    core: Any = SimpleNamespace(clock=clock, feed=feed)
+    exchange: Any = SimpleNamespace(is_paused=True, push=lambda data: False, send=send)
+    renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark-%d " % revision)
+    cache: Any = SimpleNamespace(at=lambda revision: revision)
+    await WatchStream(core, exchange, cache, watcher, renderer, 30.0, True)._follow()
+    assert sent == [b"event-8", b"event-9", b"bookmark-9"]
 
 
 @pytest.mark.parametrize("initial", [False, True])

@@ -99,8 +99,9 @@ class EncryptedStore(EtcdClient):
     # -- One value
 
     def _providers(self, key: bytes) -> Providers | None:
+        """None for keys outside the registry: other programs and upstream's apiservers use them, too."""
         rules = self._chosen.rules
-        return None if rules.is_empty else rules.of(*resource_of(key.decode()))
+        return None if rules.is_empty or not key.startswith(b"/registry/") else rules.of(*resource_of(key.decode()))
 
     def _is_plain(self, kv: KeyValue) -> bool:
         """Whether nothing has to be done: true for most values."""

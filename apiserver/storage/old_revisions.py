@@ -42,15 +42,14 @@ async def compact_once(client: EtcdClient, turn: int, revision: int) -> tuple[in
     to compact then. A turn is named by the revision at which the last one began.
     """
     try:
-        # The key is never encrypted, since upstream's apiservers take turns with it, too.
-        taken = await EtcdClient.swap(client, KEY, str(revision).encode(), turn)
+        taken = await client.swap(KEY, str(revision).encode(), turn)
     except RpcError as error:
         if FULL not in error.message:
             raise
         await make_room(client)
         return turn, 0
     if not taken:
-        last = await EtcdClient.get(client, KEY)
+        last = await client.get(KEY)
         return last.mod_revision if last is not None else 0, await client.revision()
     if revision:
         await client.compact(revision)

@@ -18,6 +18,7 @@ from apiserver.encryption import configuration, providers
 from apiserver.encryption.ciphers import Locked, Unreadable
 from apiserver.encryption.keeper import ILL_SECONDS, WELL_SECONDS, WRITE_SECONDS, Encryption, Plugin
 from apiserver.encryption.store import EncryptedStore, read_protobuf, resource_of
+from apiserver.storage import old_revisions
 from component_base.flags import Values
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient, KeyValue
@@ -255,6 +256,21 @@ async def test_a_value_whose_key_was_taken_away_is_written_anew(
     with pytest.raises(RpcError, match="no matching key was found"):
         await store.get(key)
     await store.close()
+
+
+@pytest.mark.parametrize("key", [old_revisions.KEY, b"/another-program/\xff"])
+async def test_keys_beside_the_objects_are_read_as_they_are(
+    key: bytes, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """GET /revisions reads the first one, and the feed gets all keys of the store."""
+
+    async def get(_: EtcdClient, key: bytes) -> KeyValue:
+        return KeyValue(key, b"17", 1)
+
+    monkeypatch.setattr(EtcdClient, "get", get)
+    chosen = encryption(tmp_path / "file", file(**{"*.*": [{"aesgcm": keys("one")}]}))
+    async with EncryptedStore(["127.0.0.1:1"], None, QuickClock(), chosen) as store:
+        assert await store.get(key) == KeyValue(key, b"17", 1)
 
 
 async def test_changed_keys_are_used(tmp_path: Path) -> None:

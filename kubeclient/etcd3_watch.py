@@ -1,7 +1,7 @@
 """A watch of the store, which goes on at another member when its stream breaks.
 
-It remembers the next revision that it needs. A new stream continues from there, so the reader gets every event once
-and in order. The reader's own task takes the events from the stream; if it is slow, HTTP/2 makes the store wait.
+It remembers its last event. A new stream must repeat that one, or the store was set back; the reader gets every event
+once and in order. The reader's own task takes the events from the stream; if it is slow, HTTP/2 makes the store wait.
 """
 
 import logging
@@ -53,6 +53,12 @@ def prefix_end(prefix: bytes) -> bytes:
     return stripped[:-1] + bytes([stripped[-1] + 1]) if stripped else b"\0"
 
 
+def _after(last: KeyValue, events: list[KeyValue]) -> list[KeyValue]:
+    if last not in events:
+        raise RpcError(Code.OUT_OF_RANGE, f"the store no longer has revision {last.mod_revision} as it was")
+    return events[events.index(last) + 1 :]
+
+
 class Watch:
     """The keys in [key, range_end), from `start_revision` on; 0: from the moment in which the store begins it."""
 
@@ -67,9 +73,11 @@ class Watch:
     async def changes(self, newest: Callable[[], Awaitable[int]]) -> AsyncGenerator[list[KeyValue], None]:
         """See `EtcdClient.watch`. `newest` reads the store's revision, linearizably."""
         failures = seen = 0
+        last: KeyValue | None = None
         while self._endpoints.all:
             self._stream, self._channel = None, await self._endpoints.settled()
             events: list[KeyValue] = []
+            repeated = last
             try:
                 async with aclosing(self._channel.stream(_WATCH, "Watch", self._ask, None, _REQUIRE_LEADER)) as stream:
                     async for response in stream:
@@ -82,9 +90,12 @@ class Watch:
                         if not events:
                             self._note(response)
                         elif not response.fragment:
-                            self._needs = events[-1].mod_revision + 1
-                            yield events
-                            events = []
+                            if repeated is not None:
+                                events, repeated = _after(repeated, events), None
+                            if events:
+                                last, self._needs = events[-1], events[-1].mod_revision
+                                yield events
+                                events = []
                 raise RpcError(Code.UNAVAILABLE, "the server ended the watch stream")
             except RpcError as error:
                 if error.code in _FINAL:

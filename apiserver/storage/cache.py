@@ -229,12 +229,9 @@ class ResourceCache:
 
     def read(self, page: Iterable[Item]) -> Sequence[Item | CacheEntry]:
         """Makes the entries for one page of the data for `load`. Between pages other tasks can run."""
-        known = self.entries
-        made = (
-            found if (found := known.get(item[0])) is not None and found.revision == item[2] else self._entry(*item)
-            for item in page
-        )
-        return [entry for entry in made if entry is not None]
+        made = (entry for item in page if (entry := self._entry(*item)) is not None)
+        # The revision alone does not tell: a store that was set back gives it out again.
+        return [known if (known := self.entries.get(one.key, one)).data == one.data else one for one in made]
 
     def begin_again(self) -> None:
         """The feed reads the collection once more: `load` will repeat the events that arrive until then."""
@@ -274,7 +271,7 @@ class ResourceCache:
     ) -> None:
         for key, entry in fresh.items():
             previous = old.get(key)
-            if previous is None or previous.revision != entry.revision:
+            if previous is None or previous.data != entry.data:
                 self._tell(Change(MODIFIED if previous else ADDED, entry, previous, entry.revision, now))
         for key, previous in old.items():
             if key not in fresh:
@@ -282,12 +279,9 @@ class ResourceCache:
 
     def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
         """Applies one event of the store; `value` is None for a deletion."""
-        if not self.loaded:
+        if self._read_again or not self.loaded:
             self._pending.append((key, value, revision, lease, now))
-            return
-        if self._read_again:
-            self._pending.append((key, value, revision, lease, now))
-        if revision <= self._loaded_at:
+        if revision <= self._loaded_at or not self.loaded:
             return
         previous: CacheEntry | None = self.entries.get(key)
         expected = self._expected.pop(key, None) if self._expected else None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 from collections.abc import AsyncIterator, Iterator
 from contextlib import aclosing
 from pathlib import Path
@@ -147,6 +148,35 @@ async def test_a_watch_goes_on_after_the_member_was_restarted(server: EtcdProces
     await serving(client)
     await client.put(b"/r", b"2")
     assert (await asyncio.wait_for(anext(watch), 60))[0].value == b"2"
+
+
+@pytest.mark.parametrize("command", [UPSTREAM, OURS], ids=["upstream", "ours"])
+async def test_a_watch_notices_a_store_that_was_set_back_and_has_caught_up(
+    tmp_path: Path, command: tuple[str, ...]
+) -> None:
+    process, data, copy = EtcdProcess(tmp_path, command), tmp_path / "data", tmp_path / "copy"
+    async with EtcdClient([process.endpoint]) as client:
+        try:
+            process.start()
+            await serving(client)
+            process.stop()
+            shutil.copytree(data, copy)
+            process.start()
+            await serving(client)
+            watch = client.watch(b"/b", start_revision=await client.put(b"/b", b"lost"))
+            await anext(watch)
+            process.stop()
+            shutil.rmtree(data)
+            copy.rename(data)
+            process.start()
+            await serving(client)
+            await client.put(b"/b", b"unseen")
+            await client.put(b"/b", b"later")
+            with pytest.raises(RpcError, match="no longer has revision") as caught:
+                await anext(watch)
+            assert caught.value.code is Code.OUT_OF_RANGE
+        finally:
+            process.stop()
 
 
 async def test_a_watch_leaves_a_member_that_hangs_together_with_the_calls(server: EtcdProcess) -> None:

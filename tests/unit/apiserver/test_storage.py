@@ -400,6 +400,15 @@ def test_a_page_read_again_keeps_what_has_not_changed() -> None:
     assert [entry.name for entry in made.within("", "a/x")] == ["y"]
 
 
+def test_a_store_that_was_set_back_may_have_another_object_at_the_same_revision() -> None:
+    made = loaded("x")
+    heard: list[Change] = []
+    made.listen(heard.append)
+    made.load(made.read([("a/x", value("x", l="other"), 1, 0)]), 12, 0.0)
+    assert made.entries["a/x"].labels == {"l": "other"}
+    assert [change.type for change in heard] == [MODIFIED]
+
+
 def test_the_collector_has_nothing_to_look_at() -> None:
     made = loaded("x")
     made.apply("a/y", value("y", l="1"), 11, 0, 0.0)

@@ -99,10 +99,7 @@ class Lister:
         if query.revision is None:
             await self._feed.fresh(cache)
         elif query.match == EXACT or (not query.match and query.limit and query.revision):
-            await self._feed.reached(query.revision, cache)
-            if cache.revision <= query.revision and await self._kept(cache, query, query.revision):
-                return page(cache, query, "", query.revision)
-            return await self._stored(cache, query, "", query.revision)
+            return await self._exact(cache, query, "", query.revision)
         elif query.revision:
             await self._feed.reached(query.revision, cache)
         return page(cache, query, "", cache.at(self._feed.revision))
@@ -114,23 +111,24 @@ class Lister:
         if token.revision < 0:
             await self._feed.fresh(cache)
             return page(cache, query, after, cache.at(self._feed.revision))
-        await self._feed.reached(token.revision, cache)
-        if cache.revision <= token.revision and await self._kept(cache, query, token.revision):
-            return page(cache, query, after, token.revision)
-        return await self._stored(cache, query, after, token.revision)
+        return await self._exact(cache, query, after, token.revision)
 
-    async def _kept(self, cache: ResourceCache, query: ListQuery, revision: int) -> bool:
-        """Whether the cache still shows this revision: it may have changed while we asked the store.
+    async def _exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
+        """Reads this revision from the cache if that still shows it, otherwise from the store.
 
         Raises StatusError 410 if the store has compacted the revision, even if nothing has changed since: the answer
         must not depend on what this server still remembers.
         """
-        try:
-            with self._feed.times.of("get", cache.prefix):
-                await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
-        except RpcError as error:
-            raise _past(error, query, revision, self._feed.revision) from None
-        return cache.revision <= revision
+        await self._feed.reached(revision, cache)
+        if cache.revision <= revision:
+            try:
+                with self._feed.times.of("get", cache.prefix):
+                    await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
+            except RpcError as error:
+                raise _past(error, query, revision, self._feed.revision) from None
+        if cache.revision <= revision:  # it may have changed while we asked the store
+            return page(cache, query, after, revision)
+        return await self._stored(cache, query, after, revision)
 
     async def _stored(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
         """Reads a past revision from the store itself."""

@@ -87,10 +87,11 @@ class HaproxyProcess:
             os.kill(pid, signal.SIGUSR2)
         else:
             self._child = child = await self._run("-W")
-            assert child.stdin is not None
-            with child.stdin:
+            try:
                 write_file(self._pid_file, f"{child.pid} {birth(child.pid)}\n".encode(), 0o644)
-                child.stdin.write(b"\n")
+            except OSError:
+                child.kill()  # nobody would find it
+                raise
         for _ in range(int(PATIENCE_SECONDS / LOOK_SECONDS)):
             if await self.worker() not in ("", before):
                 return
@@ -131,14 +132,12 @@ class HaproxyProcess:
         log = self.folder / LOG
         if mode == "-c":
             log.write_bytes(b"")
-        else:  # it begins when its id is noted, and never if this service is killed before: nobody would find it
-            command = ["sh", "-c", 'read -r _ && exec "$@"', "sh", *command]
         try:
             with log.open("ab") as output:
                 return await asyncio.to_thread(
                     subprocess.Popen,
                     command,
-                    stdin=subprocess.PIPE if master else subprocess.DEVNULL,
+                    stdin=subprocess.DEVNULL,
                     stdout=output,
                     stderr=output,
                     start_new_session=True,

@@ -47,7 +47,7 @@ async def _until_obtained(ask: Callable[[], Awaitable[KeyPair]], clock: Clock, k
     while True:
         try:
             return await ask()
-        except failures(RequestRefused) as error:
+        except failures(RequestRefused, KubeConfigError) as error:
             metrics.RENEWAL_ERRORS[kind].add()
             log.warning("no %s certificate yet, asking again in %.0f s: %s", kind, retry, error)
             await clock.sleep(retry)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import errno
 import os
 import shutil
@@ -27,10 +26,9 @@ async def test_the_worker_ends_with_a_master_that_is_killed(outside: Outside) ->
     await until(lambda: not birth(worker))
 
 
-async def test_a_process_whose_id_is_not_noted_does_not_begin(
+async def test_a_process_whose_id_cannot_be_noted_is_ended(
     outside: Outside, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The disk is full, or the service is killed at this moment."""
     monkeypatch.setattr("kube_proxy.http.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
     outside.publish(WEB)
     with pytest.raises(OSError, match="full"):
@@ -38,8 +36,6 @@ async def test_a_process_whose_id_is_not_noted_does_not_begin(
     child = outside.process._child
     assert child is not None
     try:
-        while child.poll() is None:
-            assert not await outside.process.worker()
-            await asyncio.sleep(0.01)
+        await until(lambda: child.poll() is not None)
     finally:
         child.terminate()

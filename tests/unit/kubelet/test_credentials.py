@@ -200,12 +200,13 @@ async def test_a_node_whose_certificate_has_ended_asks_with_its_token_again(
     certificate_files.write(pem, signer.authority.issue("system:node:n", ["system:nodes"], days=10))
     own, token = tmp_path / "kubelet.conf", tmp_path / "bootstrap.conf"
     certificate_files.write_kubeconfig(own, KubeConfig("https://192.0.2.1:6443", None), pem, tmp_path)
-    token.write_text(json.dumps(document({"server": "https://192.0.2.1:6443"}, {"token": "t"}, "default")))
     monkeypatch.setattr("kubelet.credentials.bootstrap.RestClient", lambda *_: nullcontext(signer))
 
     async def sleep(seconds: float) -> None:
         assert clock.now() < NOW + 20 * 86400, "it has got no new certificate"
         clock.advance(3600)
+        if not days or clock.now() > NOW + 12 * 86400:  # otherwise the file is missing at first
+            token.write_text(json.dumps(document({"server": "https://192.0.2.1:6443"}, {"token": "t"}, "default")))
 
     monkeypatch.setattr(clock, "sleep", sleep)
     refusing = AsyncMock(**{"create.side_effect": StatusError(401, "Unauthorized", "Unauthorized")})

@@ -59,12 +59,13 @@ async def back_up(wanted: schedule.Backups, layout: Layout, clock: Clock) -> Non
     """Makes backups for ever. After a failure it tries again after a tenth of the time between two backups."""
     tried = float("-inf")
     while True:
-        due = max(schedule.next_time(wanted), tried + wanted.every_seconds / 10)
-        if clock.now() >= due:
-            tried = clock.now()
+        now, since = clock.now(), clock.monotonic() - tried
+        left = max(schedule.next_time(wanted, now) - now, wanted.every_seconds / 10 - since)
+        if left <= 0:
+            tried = clock.monotonic()
             await _run(layout, "backup", "--scheduled")
         else:
-            await clock.sleep(min(LOOK_SECONDS, due - clock.now()))
+            await clock.sleep(min(LOOK_SECONDS, left))
 
 
 async def _run(layout: Layout, *words: str) -> bool:

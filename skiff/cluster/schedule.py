@@ -27,23 +27,26 @@ def _beginning(wanted: Backups) -> str:
     return f"skiff-{wanted.node}-"
 
 
-def made(wanted: Backups) -> list[tuple[float, Path]]:
-    """(time, file) of each backup, the oldest first. Other files in the folder are not ours."""
+def made(wanted: Backups, now: float) -> list[tuple[float, Path]]:
+    """(time, file) of each backup, the oldest first. Other files in the folder are not ours.
+
+    Files of the future are left out: the clock was wrong then or is wrong now, so nobody knows how old they are.
+    """
     found = []
     for path in Path(wanted.folder).glob(f"{_beginning(wanted)}*.tar"):
         with suppress(ValueError):
             made = datetime.strptime(path.name.removeprefix(_beginning(wanted)), "%Y%m%dT%H%M%S%z.tar")
             found.append((made.timestamp(), path))
-    return sorted(found)
+    return sorted(one for one in found if one[0] <= now)
 
 
-def next_time(wanted: Backups) -> float:
+def next_time(wanted: Backups, now: float) -> float:
     """Wall time; long past if there is no backup yet."""
-    earlier = made(wanted)
+    earlier = made(wanted, now)
     return earlier[-1][0] + wanted.every_seconds if earlier else 0.0
 
 
-def drop_oldest(wanted: Backups) -> None:
+def drop_oldest(wanted: Backups, now: float) -> None:
     """Deletes the oldest backups, so that `keep` are left. Raises OSError."""
-    for _, path in made(wanted)[: -wanted.keep]:
+    for _, path in made(wanted, now)[: -wanted.keep]:
         path.unlink(missing_ok=True)

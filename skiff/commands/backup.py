@@ -44,7 +44,7 @@ def backup(file: Path | None, state_dir: Path, every: str, keep: int, scheduled:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         backups.save(wanted, layout, file, progress.say)
         if scheduled and wanted.backups is not None:
-            schedule.drop_oldest(wanted.backups)
+            schedule.drop_oldest(wanted.backups, SystemClock().now())
     except OSError as error:
         stop(f"{file} cannot be written: {error.strerror or error}")
     progress.say(f"{file} is written; keep it as safe as the cluster's keys, which are in it")

@@ -61,7 +61,7 @@ def show_status(state_dir: Path) -> None:
 
 
 def _last_backup(wanted: schedule.Backups, now: float) -> str:
-    made = schedule.made(wanted)
+    made = schedule.made(wanted, now)
     if not made:
         return f"There is no backup in {wanted.folder} yet. If this lasts, `skiff logs supervisor` shows why."
     age, path = now - made[-1][0], made[-1][1]

@@ -35,11 +35,11 @@ def test_the_oldest_of_this_node_go(wanted: Backups, tmp_path: Path) -> None:
     ]
     for other in others:
         other.touch()
-    assert schedule.next_time(wanted) < NOW, "the first is due at once"
+    assert schedule.next_time(wanted, NOW) < NOW, "the first is due at once"
     files = [save(wanted, NOW + hours * HOUR) for hours in (0, 6, 12)]
-    assert schedule.next_time(wanted) == NOW + 18 * HOUR
+    assert schedule.next_time(wanted, NOW + 12 * HOUR) == NOW + 18 * HOUR
     for _ in range(2):
-        schedule.drop_oldest(wanted)
+        schedule.drop_oldest(wanted, NOW + 12 * HOUR)
         assert sorted(tmp_path.iterdir()) == sorted([*others, *files[1:]])
 
 
@@ -62,3 +62,27 @@ async def test_a_backup_that_fails_is_tried_again_before_the_next_is_due(
         await asyncio.sleep(0)
     working.cancel()
     assert tried == pytest.approx([0.0, 0.6, 6.6, 12.6])
+
+
+async def test_backups_go_on_when_a_clock_that_was_ahead_is_set_right(
+    wanted: Backups, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    ahead = NOW + 365 * 24 * HOUR
+    clock, tried = ManualClock(ahead), []
+    save(wanted, ahead - 6 * HOUR)
+
+    async def run(_: Layout, *words: str) -> bool:
+        tried.append(save(wanted, clock.now()))
+        schedule.drop_oldest(wanted, clock.now())
+        return True
+
+    monkeypatch.setattr(errands, "_run", run)
+    working = asyncio.ensure_future(errands.back_up(wanted, Layout.of(tmp_path), clock))
+    await asyncio.sleep(0)
+    clock.set(NOW)
+    for _ in range(8):
+        clock.advance(HOUR)
+        await asyncio.sleep(0)
+    working.cancel()
+    assert tried == [schedule.file_for(wanted, time) for time in (ahead, NOW + HOUR, NOW + 7 * HOUR)]
+    assert all(path.exists() for path in tried), "those of the wrong time do not push out the new ones"

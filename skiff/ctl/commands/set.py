@@ -164,20 +164,21 @@ async def env(session: Session, words: tuple[str, ...], list_: bool, containers:
         entries += await _from(session, given["source"], ",".join(given["keys"]).split(","))
     entries = [one | {"name": given["prefix"] + one["name"]} for one in entries]
     entries += [_gone(name[:-1]) for name, equals, _ in pairs if not equals]
+    wanted = {entry["name"]: entry for entry in entries}
     if not entries and not list_:
         raise Failure("at least one environment variable must be provided")
 
     def change(one: Obj) -> Obj:
         have = {entry["name"]: entry for entry in one.get("env") or ()}
-        known = have.keys() & {entry["name"] for entry in entries}
-        if known and not given["overwrite"]:
+        if (known := have.keys() & wanted.keys()) and not given["overwrite"]:
             raise Failure(f"{', '.join(sorted(known))} already has a value, and --overwrite is false")
         new = [
-            dict.fromkeys(have.get(entry["name"], ())) | entry  # a value takes the place of a reference
-            for entry in entries
-            if have.get(entry["name"], _gone(entry["name"])) != entry
+            dict.fromkeys(have.get(name, ())) | entry  # a value takes the place of a reference
+            for name, entry in (have | wanted).items()
+            if have.get(name, _gone(name)) != entry
         ]
-        return {"env": new} if new and fnmatchcase(one["name"], containers) else {}
+        order = [{"name": name} for name in have | wanted]  # $(NAME) finds only the variables before it
+        return {"env": new, "$setElementOrder/env": order} if new and fnmatchcase(one["name"], containers) else {}
 
     if not list_:
         await _change(session, given, "env", lambda obj: _containers(obj, change))

@@ -386,3 +386,15 @@ def test_a_drain_closes_all_nodes_before_pods_move(cluster: Cluster, capsys: pyt
     cluster.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "second"}})
     assert run(["drain", node, "second", "--dry-run=client"]) == 0
     assert [line.split()[1] for line in capsys.readouterr().out.splitlines()] == ["cordoned"] * 2 + ["drained"] * 2
+
+
+def test_new_variables_come_after_those_that_they_may_name(cluster: Cluster) -> None:
+    assert run(["create", "deployment", "web", "--image=one"]) == 0
+    for words in ("HOST=db OLD=1 PORT=1", "URL=$(HOST):$(PORT) PORT=2 OLD- HOST=other"):
+        assert run(["set", "env", "deploy/web", *words.split()]) == 0
+    (container,) = (cluster.get("deploy/web") or {})["spec"]["template"]["spec"]["containers"]
+    assert [f"{one['name']}={one['value']}" for one in container["env"]] == [
+        "HOST=other",
+        "PORT=2",
+        "URL=$(HOST):$(PORT)",
+    ]

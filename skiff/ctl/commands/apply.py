@@ -243,10 +243,11 @@ async def _differ(session: Session, given: Obj) -> int:
             after, _ = await applied(session, target, obj, given)
             type_ = target.type
             name = ".".join(filter(None, (type_.group, type_.version, type_.kind, target.namespace, target.name)))
-            old, new = (to_yaml(_shown(one)).splitlines(True) if one else [] for one in (before, after))
-            text = "".join(difflib.unified_diff(old, new, f"LIVE/{name}", f"MERGED/{name}"))
+            old, new = _shown(before, after, "before") if before else "", _shown(after, before or {}, "after")
+            lines = difflib.unified_diff(old.splitlines(True), new.splitlines(True), f"LIVE/{name}", f"MERGED/{name}")
+            text = "".join(lines)
             different |= bool(text)
-            pairs.append((name, "".join(old), "".join(new)))
+            pairs.append((name, old, new))
             if not program:
                 click.echo(text, nl=False)
     session.failures.end()
@@ -262,8 +263,10 @@ def _compared(program: str, pairs: list[tuple[str, str, str]]) -> int:
         return subprocess.run([*shlex.split(program), live, merged], check=False).returncode
 
 
-def _shown(obj: dict[str, Any]) -> dict[str, Any]:
+def _shown(obj: Obj, other: Obj, when: str) -> str:
+    """As YAML. Of a Secret's values it only tells whether `other` has different ones."""
     obj = merge_patch.apply(without_managed_fields(obj), {"metadata": {"annotations": {LAST_APPLIED: None}}})
-    if obj.get("kind") != "Secret":
-        return obj
-    return {key: dict.fromkeys(value, "***") if key in ("data", "stringData") else value for key, value in obj.items()}
+    if obj.get("kind") == "Secret" and (data := obj.get("data")):
+        both = data | (other.get("data") or {})
+        obj = obj | {"data": {key: "***" if data[key] == both[key] else f"*** ({when})" for key in data}}
+    return to_yaml(obj)

@@ -398,3 +398,15 @@ def test_new_variables_come_after_those_that_they_may_name(cluster: Cluster) -> 
         "PORT=2",
         "URL=$(HOST):$(PORT)",
     ]
+
+
+def test_diff_tells_which_value_of_a_secret_changes_without_showing_it(
+    cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "secret.yaml"
+    file.write_text("{apiVersion: v1, kind: Secret, metadata: {name: login}, stringData: {user: ann, word: old}}")
+    assert [run([verb, "-f", str(file)]) for verb in ("diff", "apply", "diff")] == [1, 0, 0]
+    file.write_text(file.read_text().replace("old", "new"))
+    capsys.readouterr()
+    assert run(["diff", "-f", str(file)]) == 1
+    assert "   user: '***'\n-  word: '*** (before)'\n+  word: '*** (after)'\n" in capsys.readouterr().out

@@ -78,10 +78,13 @@ async def replace_command(session: Session, **given: Any) -> None:
             if given["save_config"]:
                 obj = remembered(obj)
             if given["force"]:
-                answer = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
-            else:
-                answer = obj if given["dry_run"] == "client" else await session.client.replace(target.path, obj, params)
-            report(answer, "replaced", given["output"], given["dry_run"])
+                obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
+            elif given["dry_run"] != "client":
+                if not obj["metadata"].get("resourceVersion"):  # custom kinds, and some others, demand one
+                    present = await session.client.get(target.path)
+                    obj["metadata"]["resourceVersion"] = present["metadata"]["resourceVersion"]
+                obj = await session.client.replace(target.path, obj, params)
+            report(obj, "replaced", given["output"], given["dry_run"])
 
 
 @command("edit", "words files selector output manager validate save-config subresource")

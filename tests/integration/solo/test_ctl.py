@@ -410,3 +410,15 @@ def test_diff_tells_which_value_of_a_secret_changes_without_showing_it(
     capsys.readouterr()
     assert run(["diff", "-f", str(file)]) == 1
     assert "   user: '***'\n-  word: '*** (before)'\n+  word: '*** (after)'\n" in capsys.readouterr().out
+
+
+def test_a_file_without_a_version_replaces_kinds_that_demand_one(cluster: Cluster, tmp_path: Path) -> None:
+    file = tmp_path / "budget.yaml"
+    file.write_text("{apiVersion: policy/v1, kind: PodDisruptionBudget, metadata: {name: b}, spec: {minAvailable: 1}}")
+    assert [run([verb, "-f", str(file)]) for verb in ("replace", "create")] == [1, 0]
+    file.write_text(file.read_text().replace(": 1", ": 2"))
+    cluster.settle()
+    assert run(["replace", "-f", str(file)]) == 0
+    assert (cluster.get("pdb/b") or {})["spec"]["minAvailable"] == 2
+    file.write_text(file.read_text().replace("name: b", "name: b, resourceVersion: '1'"))
+    assert run(["replace", "-f", str(file)]) == 1, "the file's own version counts"

@@ -131,7 +131,7 @@ def use_context(session: Session, name: str) -> None:
 def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
     """Makes or changes an entry of the kubeconfig, and says which of both."""
     with changed(flags, f"{kind}s", name) as document:
-        entries = document.setdefault(f"{kind}s", [])
+        entries = document[f"{kind}s"] = document.get(f"{kind}s") or []  # kubectl writes null for none
         entry = next((one for one in entries if one["name"] == name), None)
         new = {key: value for key, value in fields.items() if value}
         if entry is None:

@@ -68,3 +68,10 @@ def test_a_flat_kubeconfig_needs_no_other_file(
     found = yaml.safe_load(capsys.readouterr().out)
     assert found["clusters"][0]["cluster"] == {"certificate-authority-data": "bmV3"}
     assert found["users"][0]["user"] == {"token": "secret"}
+
+
+def test_lists_that_kubectl_has_left_empty_get_entries(tmp_path: Path) -> None:
+    config = tmp_path / "config"
+    config.write_text("clusters: null\ncontexts: null\nusers: null\n")
+    assert run(["config", "set-credentials", "ann", "--token=secret", f"--kubeconfig={config}"]) == 0
+    assert yaml.safe_load(config.read_text())["users"] == [{"name": "ann", "user": {"token": "secret"}}]

@@ -57,7 +57,7 @@ def strategic_patch(original: Obj, modified: Obj, current: Obj, node: SchemaNode
 
 def _below(before: Obj, value: Obj, have: Obj, node: SchemaNode, field: Field) -> Obj:
     patch = strategic_patch(before, value, have, node)
-    if "retainKeys" in field.strategies and (patch or have.keys() - value.keys()):
+    if "retainKeys" in field.strategies and value and (patch or have.keys() - value.keys()):
         patch["$retainKeys"] = sorted(value)
     return patch
 

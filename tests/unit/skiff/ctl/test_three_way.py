@@ -102,6 +102,13 @@ def test_a_strategy_without_details_clears_those_that_others_have_set() -> None:
     assert after["spec"]["strategy"] == {"type": "RollingUpdate"}
 
 
+def test_an_empty_strategy_leaves_the_one_that_others_have_set() -> None:
+    """`kubectl create deployment --dry-run=client` writes it."""
+    mine = deployment(strategy={})
+    patch, _ = applied(mine, mine, deployment(strategy={"type": "Recreate"}))
+    assert patch == {}
+
+
 def test_the_selector_of_a_budget_is_sent_as_a_whole() -> None:
     def budget(**labels: str) -> Obj:
         return {"spec": {"selector": {"matchLabels": labels}}}

@@ -76,20 +76,25 @@ def _list(key: str, before: list[Any], value: list[Any], have: list[Any], field:
         return patch
     if not all(isinstance(one, dict) and merge_key in one for one in (*value, *before, *have)):
         return {key: value} if value != have else {}
-    known = {one[merge_key]: one for one in have}
-    earlier = {one[merge_key]: one for one in before}
+    known, earlier = _by_key(have, merge_key), _by_key(before, merge_key)
     element = field.node.element if isinstance(field.node, ListNode) else SchemaNode()
     changes: list[Obj] = []
-    for one in value:
-        name = one[merge_key]
-        if name not in known:
+    for place, one in _by_key(value, merge_key).items():
+        if place not in known:
             changes.append(one)
-            continue
-        if change := _below(earlier.get(name, {}), one, known[name], element, field):
-            changes.append({merge_key: name, **change})
+        elif change := _below(earlier.get(place, {}), one, known[place], element, field):
+            changes.append({merge_key: one[merge_key], **change})
     names = {one[merge_key] for one in value}
-    changes += [{"$patch": "delete", merge_key: name} for name in earlier if name not in names and name in known]
+    changes += [
+        {"$patch": "delete", merge_key: name} for name, _ in earlier if name not in names and (name, 0) in known
+    ]
     order = [one[merge_key] for one in have if one[merge_key] in names]
     if not changes and order == [one[merge_key] for one in value]:
         return {}
     return {f"$setElementOrder/{key}": [{merge_key: one[merge_key]} for one in value], key: changes}
+
+
+def _by_key(elements: list[Obj], merge_key: str) -> dict[tuple[Any, int], Obj]:
+    """By key, and by how many before have the same: port 53 may be there for UDP and for TCP."""
+    keys = [one[merge_key] for one in elements]
+    return {(key, keys[:place].count(key)): elements[place] for place, key in enumerate(keys)}

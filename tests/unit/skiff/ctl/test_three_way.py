@@ -60,6 +60,15 @@ def test_containers_merge_by_name() -> None:
     assert found == {"c": "3", "a": "2", "injected": "x"}
 
 
+def test_elements_with_the_same_key_that_have_not_changed_are_left_alone() -> None:
+    """Sending the variables would bring both A together: another template, and so a rollout."""
+    ports = [{"containerPort": 53, "protocol": protocol} for protocol in ("UDP", "TCP")]
+    env = [{"name": name, "value": value} for name, value in (("A", "1"), ("B", "$(A)"), ("A", "2"))]
+    mine = deployment(template=pods({"name": "dns", "ports": ports, "env": env}))
+    patch, _ = applied(mine, mine, mine)
+    assert patch == {}
+
+
 def test_a_volume_may_change_its_kind() -> None:
     before = deployment(template=pods(volumes=[{"name": "v", "emptyDir": {}}]))
     wanted = deployment(template=pods(volumes=[{"name": "v", "configMap": {"name": "c"}}]))

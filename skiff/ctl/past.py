@@ -16,7 +16,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from skiff.ctl.failures import Failure
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget
+from skiff.ctl.targets import ObjectTarget, items_of
 
 #: Seconds since 1970, and the newest revision then; oldest first.
 Marks = list[tuple[float, int]]
@@ -79,8 +79,7 @@ def exactly(revision: str) -> dict[str, str]:
 async def version_at(session: Session, target: ObjectTarget, revision: str) -> Obj | None:
     """The object as it was, None if there was none. Raises StatusError 410 for a revision that is not kept any more."""
     params = {"fieldSelector": f"metadata.name={target.name}", **exactly(revision)}
-    items = (await session.client.get(target.path.rpartition("/")[0], params)).get("items") or ()
-    return {"apiVersion": target.type.api_version, "kind": target.type.kind, **items[0]} if items else None
+    return next(iter(items_of(await session.client.get(target.path.rpartition("/")[0], params), target.type)), None)
 
 
 async def changes(session: Session, target: ObjectTarget) -> AsyncIterator[tuple[str, Obj, Obj | None]]:

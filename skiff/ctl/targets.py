@@ -19,6 +19,8 @@ from skiff.ctl.session import Session
 
 CHUNK = 500
 _PAUSE = 0.5
+#: What a busy or restarting server answers, or a proxy in its place.
+_PASSING = (429, 502, 503, 504)
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,11 +101,14 @@ async def listed(
     params = query(selector, field_selector)
     while True:
         answer = await session.client.get(target.path, {**params, **(state or {})})
-        for item in answer.get("items") or ():
-            items.append({"apiVersion": target.type.api_version, "kind": target.type.kind, **item})
+        items += items_of(answer, target.type)
         if not (more := (answer.get("metadata") or {}).get("continue")):
             return items
         params, state = {**params, "continue": more}, None
+
+
+def items_of(listing: Obj, type_: Resource) -> list[Obj]:
+    return [{"apiVersion": type_.api_version, "kind": type_.kind, **item} for item in listing.get("items") or ()]
 
 
 async def known(
@@ -241,18 +246,19 @@ async def versions(session: Session, target: ObjectTarget) -> AsyncIterator[Obj 
     collection = target.type.path(target.namespace)
     params = {"fieldSelector": f"metadata.name={target.name}"}
     while True:
-        listing = await session.client.get(collection, params)
-        items = listing.get("items") or []
-        head = {"apiVersion": target.type.api_version, "kind": target.type.kind}
-        yield {**head, **items[0]} if items else None
-        version = str(listing["metadata"]["resourceVersion"])
+        version = ""
         try:
+            listing = await session.client.get(collection, params)
+            yield next(iter(items_of(listing, target.type)), None)
+            version = str(listing["metadata"]["resourceVersion"])
             async for event in session.client.watch(collection, {**params, "resourceVersion": version}):
                 if event.type == "ERROR":
                     break
                 if event.type != "BOOKMARK":
                     yield None if event.type == "DELETED" else json.loads(event.object)
-        except (httpx.TransportError, StatusError):
+        except (httpx.TransportError, StatusError) as error:
+            if isinstance(error, StatusError) and error.code not in _PASSING and not version:
+                raise  # who may list but not watch goes on, by lists
             await session.clock.sleep(_PAUSE)
 
 

@@ -20,7 +20,7 @@ from skiff.ctl.printing.documents import list_of
 from skiff.ctl.printing.formats import name_of, printer
 from skiff.ctl.printing.server_table import TABLE, TablePrinter, sorter
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, listed, named, query
+from skiff.ctl.targets import ObjectTarget, items_of, listed, named, query
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")
@@ -213,8 +213,7 @@ class _Get:
             await client.get(target.path)  # reports a missing object at once
         listing = json.loads(await client.get_bytes(collection, params, accept))
         if not given["watch_only"]:
-            head = {"apiVersion": target.type.api_version, "kind": target.type.kind}
-            for obj in [listing] if tables else [{**head, **item} for item in listing.get("items") or ()]:
+            for obj in [listing] if tables else items_of(listing, target.type):
                 show("ADDED", obj)
         version = str(listing["metadata"]["resourceVersion"])
         while True:

@@ -264,7 +264,7 @@ async def versions(session: Session, target: ObjectTarget) -> AsyncIterator[Obj 
 
 async def gone(session: Session, target: ObjectTarget, uid: str = "") -> None:
     """Returns when the object is gone, or was replaced by a new one of the same name."""
-    with tolerate(403, 405):  # a user who may delete but not read it cannot wait
+    with tolerate(403, 404, 405):  # a user who may delete but not read it cannot wait; 404: its kind is gone, too
         async for obj in versions(session, target):
             if obj is None or (uid and obj["metadata"].get("uid") != uid):
                 return

@@ -1,17 +1,41 @@
 """Commands of skiffctl that wait, while the cluster changes under them."""
 
 from collections.abc import AsyncIterator
+from pathlib import Path
 from typing import Any
 
 import httpx
 import pytest
 
+from apimachinery import Obj
 from kubeclient.rest import WatchEvent
 from skiff.ctl.__main__ import run
 from skiff.ctl.client import Client
 from skiff.testing import Cluster
 
 MAP = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "map"}}
+SHIPS = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: ships.example.com}
+spec:
+  group: example.com
+  names: {plural: ships, kind: Ship}
+  scope: Namespaced
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+    subresources: {scale: {specReplicasPath: .spec.crew, statusReplicasPath: .status.crew}}
+"""
+SHIP = """
+apiVersion: example.com/v1
+kind: Ship
+metadata: {name: ark}
+spec: {crew: 1}
+status: {crew: 2}
+"""
 
 
 @pytest.mark.parametrize("code", [0, 503])
@@ -27,3 +51,20 @@ def test_waiting_outlasts_a_restart_of_the_apiserver(
     cluster.apply(MAP)
     monkeypatch.setattr(Client, "watch", broken)
     assert run(["wait", "configmap/map", "--for=jsonpath={.data.a}=b"]) == 0
+
+
+def test_an_object_whose_kind_was_deleted_with_it_is_gone(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    delete = Client.delete
+
+    async def slowly(self: Client, path: str, *more: Any) -> Obj:
+        answer = await delete(self, path, *more)
+        cluster.settle()
+        return answer
+
+    file = tmp_path / "all.yaml"
+    file.write_text(f"{SHIP}---{SHIPS}")
+    cluster.apply(SHIPS, SHIP)
+    monkeypatch.setattr(Client, "delete", slowly)
+    assert run(["delete", "-f", str(file)]) == 0

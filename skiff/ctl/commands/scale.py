@@ -33,23 +33,23 @@ async def _scale(session: Session, target: ObjectTarget, given: dict[str, Any]) 
     obj = await session.client.get(target.path)
     if target.type.subresources and "scale" not in target.type.subresources:
         raise Failure(f"cannot scale {target}: {target.type.group_resource} has no scale")
-    now = (obj.get("spec") or {}).get("replicas")
-    if given["current_replicas"] >= 0 and now != given["current_replicas"]:
+    scale = target.below("scale")
+
+    async def replicas(part: str) -> int:  # custom kinds have them in fields of their choice
+        return int(((await session.client.get(scale.path)).get(part) or {}).get("replicas", 0))
+
+    if given["current_replicas"] >= 0 and (now := await replicas("spec")) != given["current_replicas"]:
         raise Failure(f"Expected replicas to be {given['current_replicas']}, was {now}")
     patch: dict[str, Any] = {"spec": {"replicas": given["replicas"]}}
     if given["resource_version"]:
         patch["metadata"] = {"resourceVersion": given["resource_version"]}
-    scaled = await patched(session, target.below("scale"), obj, patch, given)
-    if given["dry_run"] == "client":
-        return scaled
+    scaled = await patched(session, scale, obj, patch, given)
     if (limit := seconds(given["timeout"])) and given["dry_run"] == "none":
         async with asyncio.timeout(limit):
             async for seen in versions(session, target):
-                status = (seen or {}).get("status") or {}
-                is_told = status.get("replicas", 0) == given["replicas"]
-                if seen is None or (is_told and status.get("observedGeneration", 0) >= seen["metadata"]["generation"]):
+                if seen is None or await replicas("status") == given["replicas"]:
                     break
-    return obj
+    return scaled if given["dry_run"] == "client" else obj
 
 
 @command("autoscale", f"words files {MAKING}")

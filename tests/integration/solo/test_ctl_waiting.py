@@ -68,3 +68,10 @@ def test_an_object_whose_kind_was_deleted_with_it_is_gone(
     cluster.apply(SHIPS, SHIP)
     monkeypatch.setattr(Client, "delete", slowly)
     assert run(["delete", "-f", str(file)]) == 0
+
+
+def test_scale_counts_replicas_where_their_kind_has_them(cluster: Cluster) -> None:
+    cluster.apply(SHIPS, SHIP)
+    assert run(["scale", "ship/ark", "--current-replicas=3", "--replicas=2"]) == 1
+    assert run(["scale", "ship/ark", "--current-replicas=1", "--replicas=2", "--timeout=20s"]) == 0
+    assert run(["scale", "ship/ark", "--replicas=3", "--timeout=1s"]) == 1, "nobody brings the third"

@@ -125,9 +125,10 @@ async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], 
     target = ObjectTarget(type_, metadata["namespace"], metadata["name"])
     what = "deleting" if given["disable_eviction"] else "evicting"
     click.echo(f"{what} pod {target.namespace}/{target.name}{RAN[dry_run]}")
-    if dry_run != "none":
+    if dry_run == "client":
         return
     options: dict[str, Any] = {"gracePeriodSeconds": given["grace_period"]} if given["grace_period"] >= 0 else {}
+    options |= {"dryRun": ["All"]} if dry_run == "server" else {}
     place = {"name": target.name, "namespace": target.namespace}
     body = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": place, "deleteOptions": options}
     while True:
@@ -145,8 +146,9 @@ async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], 
             text = f'error when evicting pods/"{target.name}" -n "{target.namespace}" (will retry after 5s): '
             click.echo(text + error.message, err=True)
             await session.clock.sleep(_TRY_AGAIN)
-    await gone(session, target, metadata["uid"])
-    click.echo(f"pod/{target.name} evicted")
+    if dry_run == "none":
+        await gone(session, target, metadata["uid"])
+        click.echo(f"pod/{target.name} evicted")
 
 
 @command("taint", "selector output dry-run manager")

@@ -151,6 +151,7 @@ def test_dry_runs_change_nothing(cluster: Cluster, tmp_path: Path) -> None:
         delete pod web --now
         delete services --all
         taint node {node["metadata"]["name"]} a=b:NoExecute
+        drain {node["metadata"]["name"]} --force --disable-eviction
         drain {node["metadata"]["name"]} --force"""
     for command in commands.split("\n        ")[1:]:
         for how in ("client", "server"):

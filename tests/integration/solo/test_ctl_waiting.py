@@ -75,3 +75,13 @@ def test_scale_counts_replicas_where_their_kind_has_them(cluster: Cluster) -> No
     assert run(["scale", "ship/ark", "--current-replicas=3", "--replicas=2"]) == 1
     assert run(["scale", "ship/ark", "--current-replicas=1", "--replicas=2", "--timeout=20s"]) == 0
     assert run(["scale", "ship/ark", "--replicas=3", "--timeout=1s"]) == 1, "nobody brings the third"
+
+
+def test_a_dry_run_of_drain_on_the_server_meets_the_budgets(
+    cluster: Cluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert run(["run", "web", "--image=web"]) == 0
+    cluster.wait("pod/web", "Ready")
+    assert run(["create", "pdb", "web", "--selector=run=web", "--min-available=1"]) == 0
+    assert run(["drain", "node-1", "--force", "--dry-run=server", "--timeout=2s"]) == 1
+    assert "drained" not in capsys.readouterr().out

@@ -36,7 +36,7 @@ async def pods_of(session: Session, target: ObjectTarget) -> list[dict[str, Any]
         raise Failure("a CronJob has no pods of its own: name one of its jobs")
     pods = ObjectTarget((await session.catalog()).find("pods"), target.namespace)
     found = await listed(session, pods, selector_of(obj))
-    found.sort(key=lambda pod: pod["metadata"]["creationTimestamp"])
+    found.sort(key=lambda pod: ("deletionTimestamp" in pod["metadata"], pod["metadata"]["creationTimestamp"]))
     return sorted(found, key=lambda pod: (pod["status"].get("phase") != "Running", not is_true(pod, "Ready")))
 
 

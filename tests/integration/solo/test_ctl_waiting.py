@@ -85,3 +85,14 @@ def test_a_dry_run_of_drain_on_the_server_meets_the_budgets(
     assert run(["create", "pdb", "web", "--selector=run=web", "--min-available=1"]) == 0
     assert run(["drain", "node-1", "--force", "--dry-run=server", "--timeout=2s"]) == 1
     assert "drained" not in capsys.readouterr().out
+
+
+def test_a_workloads_name_stands_for_a_pod_that_stays(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.play("app=web", end_after=3600)
+    for name in ("a", "b"):
+        assert run(["run", name, "--image=web", "--labels=app=web"]) == 0
+        cluster.wait(f"pod/{name}", "Ready")
+    assert run(["create", "service", "clusterip", "web", "--tcp=80"]) == 0
+    assert run(["delete", "pod/a", "--wait=false"]) == 0
+    assert run(["logs", "svc/web"]) == 0
+    assert "using pod/b" in capsys.readouterr().err

@@ -1,5 +1,7 @@
 """Commands of skiffctl that wait, while the cluster changes under them."""
 
+import subprocess
+import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -96,3 +98,19 @@ def test_a_workloads_name_stands_for_a_pod_that_stays(cluster: Cluster, capsys: 
     assert run(["delete", "pod/a", "--wait=false"]) == 0
     assert run(["logs", "svc/web"]) == 0
     assert "using pod/b" in capsys.readouterr().err
+
+
+def test_port_forward_ends_with_its_pod(cluster: Cluster) -> None:
+    """Scripts start it again then, and so reach the pod's successor."""
+    assert run(["run", "web", "--image=web"]) == 0
+    cluster.wait("pod/web", "Ready")
+    command = [sys.executable, "-m", "skiff.ctl", "port-forward", "--address=127.0.0.1", "web", ":80"]
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as forwarding:
+        assert forwarding.stdout is not None
+        assert forwarding.stdout.readline().startswith("Forwarding from")
+        cluster.delete("pod/web")
+        try:
+            assert forwarding.communicate(timeout=30)[1] == "error: lost connection to pod\n"
+        finally:
+            forwarding.kill()
+    assert forwarding.returncode == 1

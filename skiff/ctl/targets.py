@@ -12,7 +12,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from kubeclient.catalog import Catalog
 from kubeclient.discovery import Resource
-from kubeclient.rest import JSON_PATCH, MERGE, STRATEGIC
+from kubeclient.rest import JSON_PATCH, MERGE, STRATEGIC, refusal
 from skiff.ctl.failures import Failure
 from skiff.ctl.manifests import load
 from skiff.ctl.session import Session
@@ -241,23 +241,36 @@ async def current(session: Session, given: Mapping[str, Any]) -> AsyncIterator[t
         )
 
 
+async def watched(
+    session: Session, path: str, params: dict[str, str], listing: Obj, accept: str = "application/json"
+) -> AsyncIterator[tuple[str, Obj]]:
+    """Each change after a list, and its type. Raises StatusError 410 if the server lacks the history for it."""
+    version = listing["metadata"]["resourceVersion"]
+    while True:
+        async for event in session.client.watch(path, {**params, "resourceVersion": version}, accept):
+            last = obj = json.loads(event.object)
+            if event.type == "ERROR":
+                raise refusal(int(obj.get("code") or 500), event.object)
+            if obj.get("kind") == "Table":
+                last = (obj.get("rows") or [{}])[-1].get("object") or obj
+            version = (last.get("metadata") or {}).get("resourceVersion") or version
+            if event.type != "BOOKMARK":
+                yield event.type, obj
+
+
 async def versions(session: Session, target: ObjectTarget) -> AsyncIterator[Obj | None]:
     """Each state of an object from now on; None when it does not exist. Reconnects as often as necessary."""
     collection = target.type.path(target.namespace)
     params = {"fieldSelector": f"metadata.name={target.name}"}
     while True:
-        version = ""
+        listing = None
         try:
             listing = await session.client.get(collection, params)
             yield next(iter(items_of(listing, target.type)), None)
-            version = str(listing["metadata"]["resourceVersion"])
-            async for event in session.client.watch(collection, {**params, "resourceVersion": version}):
-                if event.type == "ERROR":
-                    break
-                if event.type != "BOOKMARK":
-                    yield None if event.type == "DELETED" else json.loads(event.object)
+            async for kind, obj in watched(session, collection, params, listing):
+                yield None if kind == "DELETED" else obj
         except (httpx.TransportError, StatusError) as error:
-            if isinstance(error, StatusError) and error.code not in _PASSING and not version:
+            if isinstance(error, StatusError) and error.code not in _PASSING and listing is None:
                 raise  # who may list but not watch goes on, by lists
             await session.clock.sleep(_PAUSE)
 

@@ -11,7 +11,6 @@ import click
 
 from apimachinery import errors
 from apimachinery.errors import StatusError
-from kubeclient.rest import refusal
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
 from skiff.ctl.past import exactly, revision_at, time_at, version_at
@@ -20,7 +19,7 @@ from skiff.ctl.printing.documents import list_of
 from skiff.ctl.printing.formats import name_of, printer
 from skiff.ctl.printing.server_table import TABLE, TablePrinter, sorter
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, items_of, listed, named, query
+from skiff.ctl.targets import ObjectTarget, items_of, listed, named, query, watched
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")
@@ -215,19 +214,5 @@ class _Get:
         if not given["watch_only"]:
             for obj in [listing] if tables else items_of(listing, target.type):
                 show("ADDED", obj)
-        version = str(listing["metadata"]["resourceVersion"])
-        while True:
-            async for event in client.watch(collection, {**params, "resourceVersion": version}, accept):
-                obj = json.loads(event.object)
-                if event.type == "ERROR":
-                    raise refusal(int(obj.get("code") or 500), event.object)
-                version = _version(obj) or version
-                if event.type != "BOOKMARK":
-                    show(event.type, obj)
-
-
-def _version(obj: dict[str, Any]) -> str:
-    if obj.get("kind") == "Table":
-        rows = obj.get("rows") or [{}]
-        obj = rows[-1].get("object") or obj
-    return str((obj.get("metadata") or {}).get("resourceVersion") or "")
+        async for kind, obj in watched(self.session, collection, params, listing, accept):
+            show(kind, obj)

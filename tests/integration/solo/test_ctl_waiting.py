@@ -1,11 +1,13 @@
 """Commands of skiffctl that wait, while the cluster changes under them."""
 
+import re
 import subprocess
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
+import click
 import httpx
 import pytest
 
@@ -114,3 +116,34 @@ def test_port_forward_ends_with_its_pod(cluster: Cluster) -> None:
         finally:
             forwarding.kill()
     assert forwarding.returncode == 1
+
+
+@pytest.mark.parametrize("output", ["", "json"])
+def test_events_that_are_followed_are_complete_and_of_the_wanted_type(
+    output: str, cluster: Cluster, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    get, watch, meanwhile = Client.get, Client.watch, ["Meanwhile"]
+
+    def happen(reason: str, type_: str) -> None:
+        about = {"kind": "Pod", "name": "web", "namespace": cluster.namespace}
+        head = {"apiVersion": "v1", "kind": "Event", "metadata": {"generateName": "web-"}}
+        cluster.create({**head, "involvedObject": about, "reason": reason, "type": type_})
+
+    async def then_one_more(self: Client, path: str, *more: Any) -> Obj:
+        answer = await get(self, path, *more)
+        if path.endswith("/events") and meanwhile:
+            happen(meanwhile.pop(), "Warning")
+        return answer
+
+    async def until_the_last(self: Client, *more: Any) -> AsyncIterator[WatchEvent]:
+        happen("Harmless", "Normal")
+        happen("Last", "Warning")
+        async for event in watch(self, *more):
+            yield event
+            if b"Last" in event.object:
+                raise click.Abort
+
+    monkeypatch.setattr(Client, "get", then_one_more)
+    monkeypatch.setattr(Client, "watch", until_the_last)
+    run(["events", "--types=warning", "--watch", f"--output={output}"])
+    assert re.findall("Meanwhile|Harmless|Last", capsys.readouterr().out) == ["Meanwhile", "Last"]

@@ -71,6 +71,7 @@ async def opened(session: Session, path: str, *protocols: Subprotocol) -> AsyncI
             max_size=_MAX_MESSAGE,
             proxy=config.proxy,
             compression=None,
+            ping_timeout=None,  # pings and their answers wait behind data that a slow reader has not taken yet
         ) as socket:
             yield socket
     except InvalidStatus as refused:

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import asyncio
 import io
 import json
+from functools import partial
 from pathlib import Path
 
 import pytest
+from websockets.asyncio.client import connect
 from websockets.asyncio.server import ServerConnection, serve
 from websockets.typing import Subprotocol
 
@@ -91,3 +94,20 @@ async def test_a_server_that_is_not_there_is_said_in_one_sentence(tmp_path: Path
 )
 def test_places_of_cp(word: str, meant: tuple[str, str, str] | None) -> None:
     assert remote(word) == meant
+
+
+async def test_a_stream_outlasts_a_reader_that_pauses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Pings and their answers wait behind the data, as long as a process or a local client does not read."""
+
+    async def late(socket: ServerConnection) -> None:
+        socket.transport.pause_reading()
+        await asyncio.sleep(0.1)
+        socket.transport.resume_reading()
+        await echo(socket)
+
+    monkeypatch.setattr(streams, "connect", partial(connect, ping_interval=0.001, ping_timeout=0))
+    async with serve(late, "127.0.0.1", 0, subprotocols=[streams.V5]) as server:
+        session, out = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path), io.BytesIO()
+        code, _ = await talk(session, "/exec?command=x", StreamOptions(stdin=True), out, io.BytesIO(b"hello"))
+        await session.close()
+    assert (code, out.getvalue()) == (3, b"HELLO")

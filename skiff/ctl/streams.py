@@ -16,7 +16,7 @@ import tty
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
 from typing import IO
-from urllib.parse import urlencode
+from urllib.parse import urlencode, urlsplit
 
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketException
@@ -66,6 +66,7 @@ async def opened(session: Session, path: str, *protocols: Subprotocol) -> AsyncI
         async with connect(
             url,
             ssl=config.ssl_context() if url.startswith("wss") else None,
+            server_hostname=(config.tls_server_name or urlsplit(url).hostname) if url.startswith("wss") else None,
             subprotocols=protocols,
             additional_headers=client.identity(),
             max_size=_MAX_MESSAGE,

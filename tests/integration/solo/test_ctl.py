@@ -423,3 +423,12 @@ def test_a_file_without_a_version_replaces_kinds_that_demand_one(cluster: Cluste
     assert (cluster.get("pdb/b") or {})["spec"]["minAvailable"] == 2
     file.write_text(file.read_text().replace("name: b", "name: b, resourceVersion: '1'"))
     assert run(["replace", "-f", str(file)]) == 1, "the file's own version counts"
+
+
+def test_streams_expect_the_name_in_the_certificate_that_was_given(cluster: Cluster) -> None:
+    cluster.play("app=web", commands={"true": 0})
+    cluster.apply(WEB)
+    cluster.wait("pod/web", "Ready")
+    other = f"--server={cluster.server.replace('127.0.0.1', '127.1')}"  # not in the certificate
+    assert run(["get", "pod/web", other, "--tls-server-name=localhost"]) == 0
+    assert run(["exec", "web", other, "--tls-server-name=localhost", "--", "true"]) == 0

@@ -108,26 +108,23 @@ class Players:
         await asyncio.gather(*(self._renew(name) for name in there))
 
     async def _renew(self, name: str) -> None:
-        async with self._slots:
-            change = {"spec": {"renewTime": timestamps.format_micro(self._clock.now())}}
-            try:
+        try:
+            async with self._slots:
+                change = {"spec": {"renewTime": timestamps.format_micro(self._clock.now())}}
                 await self._client.patch(f"{LEASES}/{name}", change, MERGE)
-            except failures() as error:
-                log.warning("the lease of node %s: %s", name, error)
-                return
-        node = self._nodes.get(name)
-        if node is not None and any(one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions):
-            # The node controller has given up the node and called its pods unready: the node says how they are.
-            status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
-            try:
+            node = self._nodes.get(name)
+            if node is not None and any(
+                one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions
+            ):
+                # The node controller has given up the node and called its pods unready: the node says how they are.
+                status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
                 await self._client.patch(f"/api/v1/nodes/{name}/status", status)
-            except failures() as error:
-                log.warning("node %s, which comes back: %s", name, error)
-                return
-            for life in self._lives.values():
-                if life.pod.spec.nodeName == name:
-                    life.since.pop("Ready", None)
-                    self._play(life)
+                for life in self._lives.values():
+                    if life.pod.spec.nodeName == name:
+                        life.since.pop("Ready", None)
+                        self._play(life)
+        except failures() as error:
+            log.warning("the heartbeat of node %s: %s", name, error)
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
         """Answers requests for folders that are used as volumes. No folder is made, since no container uses it."""

@@ -102,10 +102,9 @@ def transport_line(error: httpx.TransportError) -> str:
         place = f"{url.host}:{url.port or (443 if url.scheme == 'https' else 80)}"
     except RuntimeError:
         place = "?"
-    if isinstance(error, httpx.ConnectError) and "certificate" not in str(error).lower():
-        if "refused" in str(error) or "Connect call failed" in str(error) or "attempts failed" in str(error):
-            return f"The connection to the server {place} was refused - did you specify the right host or port?"
-        return f"Unable to connect to the server: {place}: {error}"
+    is_refused = any(words in str(error) for words in ("refused", "Connect call failed", "attempts failed"))
+    if isinstance(error, httpx.ConnectError) and is_refused and "certificate" not in str(error).lower():
+        return f"The connection to the server {place} was refused - did you specify the right host or port?"
     if isinstance(error, httpx.TimeoutException):
         return f"Unable to connect to the server: {place} did not answer in time"
     return f"Unable to connect to the server: {place}: {str(error) or type(error).__name__}"

@@ -61,10 +61,9 @@ def containers(pod: dict[str, Any]) -> dict[str, dict[str, Any]]:
 def container_named(pod: dict[str, Any], name: str, quiet: bool = False) -> str:
     """The requested container. Says which one it is if there was a choice. Raises Failure."""
     spec = pod.get("spec") or {}
-    pod_name = pod["metadata"]["name"]
     if name:
         if name not in containers(pod):
-            raise Failure(f"container {name} not found in pod {pod_name}")
+            raise Failure(f"container {name} not found in pod {pod['metadata']['name']}")
         return name
     usual = [container["name"] for container in spec.get("containers") or ()]
     chosen = (pod["metadata"].get("annotations") or {}).get(DEFAULT_CONTAINER)

@@ -235,7 +235,7 @@ async def diff_command(session: Session, **given: Any) -> int:
 
 
 async def _differ(session: Session, given: Obj) -> int:
-    different, pairs, program = 0, [], os.environ.get("KUBECTL_EXTERNAL_DIFF")
+    pairs, program = [], os.environ.get("KUBECTL_EXTERNAL_DIFF")
     for place, obj in manifests(session, given):
         with session.failures.at(place):
             target = await at(session, obj)
@@ -245,13 +245,11 @@ async def _differ(session: Session, given: Obj) -> int:
             name = ".".join(filter(None, (type_.group, type_.version, type_.kind, target.namespace, target.name)))
             old, new = _shown(before, after, "before") if before else "", _shown(after, before or {}, "after")
             lines = difflib.unified_diff(old.splitlines(True), new.splitlines(True), f"LIVE/{name}", f"MERGED/{name}")
-            text = "".join(lines)
-            different |= bool(text)
             pairs.append((name, old, new))
             if not program:
-                click.echo(text, nl=False)
+                click.echo("".join(lines), nl=False)
     session.failures.end()
-    return _compared(program, pairs) if program else different
+    return _compared(program, pairs) if program else int(any(old != new for _, old, new in pairs))
 
 
 def _compared(program: str, pairs: list[tuple[str, str, str]]) -> int:

@@ -48,7 +48,6 @@ async def dump_command(session: Session, everywhere: bool, namespaces: str) -> N
         places = [one["metadata"]["name"] for one in found]
     _print(await listed(session, ObjectTarget(catalog.find("nodes"), "")))
     for place in dict.fromkeys(places):
-        pods = []
         for word in _TYPES:
             pods = await listed(session, ObjectTarget(catalog.find(word), place))
             _print(pods)

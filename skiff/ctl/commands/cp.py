@@ -29,10 +29,8 @@ async def cp_command(session: Session, source: str, destination: str, container:
     skiffctl cp NAMESPACE/POD:/etc/hosts ./hosts
     """
     away, here = remote(source), remote(destination)
-    if (away is None) == (here is None):
+    if (pod := away or here) is None or (away and here):
         raise Failure("one of src or dest must be a local file specification, the other POD:PATH")
-    pod = away or here
-    assert pod is not None
     namespace, name, path = pod
     if not path:
         raise Failure("filepath can not be empty")

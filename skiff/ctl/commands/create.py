@@ -70,8 +70,6 @@ async def made(session: Session, obj: dict[str, Any], given: dict[str, Any], wha
     if dry_run != "client":
         target = await at(session, obj, is_new=True)
         params = lasting(dry_run, given.get("field_manager") or "skiffctl-create", given.get("validate") or "Strict")
-        if target.namespace:
-            obj = {**obj, "metadata": {**obj["metadata"], "namespace": target.namespace}}
         obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
     elif session.flags.namespace and obj.get("kind") not in ("Namespace", "ClusterRole", "ClusterRoleBinding"):
         obj = {**obj, "metadata": {**obj["metadata"], "namespace": session.namespace}}

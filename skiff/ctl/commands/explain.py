@@ -127,7 +127,5 @@ def _fields(schemas: dict[str, Obj], schema: Obj, recursive: bool, indent: str, 
             if id(inner) not in above and inner.get("properties"):
                 lines += _fields(schemas, inner, True, indent + "  ", (*above, id(inner)))
             continue
-        deeper = indent + "  "
-        lines += _wrapped(str(field.get("description") or ""), deeper)
-        lines.append("")
+        lines += [*_wrapped(str(field.get("description") or ""), indent + "  "), ""]
     return lines

@@ -88,9 +88,8 @@ class _Get:
             await self._tables(targets)
 
     def _missed(self, error: StatusError) -> None:
-        if self.given["ignore_not_found"] and error.code == 404:
-            return
-        self.failures.tell(error)
+        if not (self.given["ignore_not_found"] and error.code == 404):
+            self.failures.tell(error)
 
     async def _objects(self, targets: list[ObjectTarget]) -> None:
         objects: list[dict[str, Any]] = []
@@ -149,9 +148,7 @@ class _Get:
         printed = False
         for type_ in types:
             shown = TablePrinter(type_, given, self.age)
-            for target in targets:
-                if target.type is not type_:
-                    continue
+            for target in (one for one in targets if one.type is type_):
                 try:
                     for table in await self._fetch(target):
                         shown.add(table)

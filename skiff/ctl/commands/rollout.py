@@ -62,6 +62,8 @@ def progress(obj: dict[str, Any], revision: int = 0) -> tuple[str, bool]:
     if obj["metadata"]["generation"] > status.get("observedGeneration", 0):
         waiting = {"Deployment": "deployment", "DaemonSet": "daemon set", "StatefulSet": "statefulset"}[kind]
         return f"Waiting for {waiting} spec update to be observed...", False
+    if kind != "Deployment" and (obj["spec"].get("updateStrategy") or {}).get("type") != "RollingUpdate":
+        raise Failure("rollout status is only available for RollingUpdate strategy type")
     return judges[kind](obj["metadata"]["name"], obj["spec"], status)
 
 
@@ -83,8 +85,6 @@ def _deployment(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tupl
 
 
 def _daemon_set(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
-    if (spec.get("updateStrategy") or {}).get("type") != "RollingUpdate":
-        raise Failure("rollout status is only available for RollingUpdate strategy type")
     wanted, updated = status.get("desiredNumberScheduled", 0), status.get("updatedNumberScheduled", 0)
     available = status.get("numberAvailable", 0)
     start = f'Waiting for daemon set "{name}" rollout to finish: '
@@ -96,14 +96,11 @@ def _daemon_set(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tupl
 
 
 def _stateful_set(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
-    strategy = spec.get("updateStrategy") or {}
-    if strategy.get("type") != "RollingUpdate":
-        raise Failure("rollout status is only available for RollingUpdate strategy type")
     wanted, ready = spec.get("replicas", 1), status.get("readyReplicas", 0)
     if ready < wanted:
         return f"Waiting for {wanted - ready} pods to be ready...", False
     updated = status.get("updatedReplicas", 0)
-    wanted -= (strategy.get("rollingUpdate") or {}).get("partition", 0)
+    wanted -= (spec["updateStrategy"].get("rollingUpdate") or {}).get("partition", 0)
     if updated < wanted:
         waiting = f"{updated} out of {wanted} new pods have been updated..."
         return f"Waiting for partitioned roll out to finish: {waiting}", False

@@ -1,7 +1,6 @@
 """AdmissionReview: makes the question to a webhook, and checks its answer."""
 
 import base64
-import binascii
 import uuid
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -10,6 +9,7 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
+from apimachinery.schema.nodes import BytesNode, DecodeError, Findings, Mismatch
 from apiserver.ports import AdmissionRequest
 from apiserver.webhooks.hooks import Invocation
 
@@ -103,8 +103,8 @@ def read(review: Review, body: Obj, mutating: bool) -> AdmissionResponse:
     if not isinstance(response, dict):
         raise BadReview("webhook response was absent")
     try:
-        patch = base64.b64decode(response.get("patch") or "", validate=True)
-    except (binascii.Error, ValueError, TypeError):
+        patch = base64.b64decode(BytesNode().decode(response.get("patch") or "", None, Findings()))
+    except (DecodeError, Mismatch):
         raise BadReview("response.patch is not base64") from None
     patch_type = response.get("patchType")
     if review.version == "v1":

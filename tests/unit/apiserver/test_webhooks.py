@@ -161,6 +161,18 @@ def test_answers_that_are_none(response: Obj | None, mutating: bool, complaint: 
     assert str(caught.value).startswith(complaint)
 
 
+LONG_PATCH = json.dumps([{"op": "add", "path": "/metadata/labels", "value": {"team": "blue"}}]).encode()
+
+
+@pytest.mark.parametrize("sent", [list(LONG_PATCH), base64.encodebytes(LONG_PATCH).decode()], ids=["numbers", "lines"])
+def test_a_patch_may_have_every_form_of_bytes(sent: Any) -> None:
+    """Webhooks in Rust (kube-rs) send a list of numbers; the base64 of Ruby and of shells has line breaks."""
+    asked = question()
+    response = {"uid": asked.uid, "allowed": True, "patchType": "JSONPatch", "patch": sent}
+    body = {"kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response}
+    assert review.read(asked, body, True).patch == LONG_PATCH
+
+
 def test_the_older_version_is_read_leniently() -> None:
     asked = question("v1beta1")
     answer = review.read(asked, {"response": {"allowed": True, "patch": PATCH}}, True)

@@ -361,15 +361,10 @@ class Writer:
     async def delete(
         self, info: ResourceInfo, namespace: str, name: str, options: deletion.Options, write: Write
     ) -> Written:
-        is_admitted = False
-
         async def attempt(entry: CacheEntry | None) -> Written | None:
-            nonlocal is_admitted
             if entry is None:
                 raise errors.not_found(info.plural, info.group, name)
-            written = await self._try_delete(info, entry, options, write, admit=not is_admitted)
-            is_admitted = True
-            return written
+            return await self._try_delete(info, entry, options, write)
 
         return await self._swap(info, namespace, name, attempt, write)
 
@@ -387,12 +382,12 @@ class Writer:
             raise errors.modified(info.plural, info.group, name)
 
     async def _try_delete(
-        self, info: ResourceInfo, entry: CacheEntry, options: deletion.Options, write: Write, admit: bool
+        self, info: ResourceInfo, entry: CacheEntry, options: deletion.Options, write: Write
     ) -> Written | None:
         old = entry.shared()
         by_kind = info.group_resource not in deletion.NAMED_BY_PLURAL
         check_preconditions(info, old["metadata"], options.uid, options.resource_version, by_kind)
-        if admit and write.admit:
+        if write.admit:
             judged = versions.from_stored(info.stable or info, old)
             request = admission_request(Operation.DELETE, info, "", None, judged, write)
             await self.admission.mutate(request)

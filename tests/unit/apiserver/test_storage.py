@@ -13,6 +13,7 @@ import pytest
 
 from apimachinery import errors
 from apiserver.encryption.store import UNREADABLE
+from apiserver.ports import Admission, AdmissionRequest
 from apiserver.registry.deletion import Options
 from apiserver.registry.objects import StoredObjects
 from apiserver.registry.writer import Write, Writer
@@ -567,3 +568,28 @@ async def test_who_changes_nothing_gets_the_newest_state() -> None:
     writer = Writer(feed, store, ManualClock(), seeded(1))
     written = await writer.delete(info, "a", "p", Options(grace=50), Write())
     assert written.entry.shared()["metadata"]["deletionGracePeriodSeconds"] == 5
+
+
+async def test_admission_judges_the_object_that_is_deleted_not_an_earlier_one() -> None:
+    """The cache does not know yet of the label by which a webhook or a policy protects it."""
+
+    class Guard(Admission):
+        async def validate(self, request: AdmissionRequest) -> None:
+            if request.old is not None and request.old["metadata"].get("labels"):
+                raise errors.bad_request("it is protected")
+
+    async def latest(key: str) -> KeyValue:
+        metadata = {"name": "x", "namespace": "a", "labels": {"keep": "yes"}}
+        obj = {"kind": "ConfigMap", "apiVersion": "v1", "metadata": metadata}
+        return KeyValue(f"{cache.prefix}a/x".encode(), encoding.for_storage(obj), 99)
+
+    async def remove(key: str, expected: int) -> bool:
+        return expected == 99
+
+    cache = loaded("x")
+    feed: Any = SimpleNamespace(cache=lambda _: cache)
+    store: Any = SimpleNamespace(latest=latest, remove=remove)
+    writer = Writer(feed, store, ManualClock(), seeded(1))
+    writer.admission = Guard()
+    with pytest.raises(errors.StatusError, match="it is protected"):
+        await writer.delete(require("v1", "configmaps"), "a", "x", Options(), Write())

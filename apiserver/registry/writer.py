@@ -333,10 +333,13 @@ class Writer:
         if write.dry_run:
             return Written(cache.made(entry.key, own, entry.revision))
         answer = encoding.with_revision(own, entry.revision)
-        is_same = not entry.stale and await aside(partial(encoding.equal, answer, entry.data), len(answer))
-        if is_same and not await self._store.is_outdated(cache.prefix + entry.key):
+        place, ttl, is_stale = cache.prefix + entry.key, self._ttl(info), entry.stale
+        is_same = await aside(partial(encoding.equal, answer, entry.data), len(answer))
+        if is_same and info.custom is not None and info.custom.convert is not None:
+            # An entry that a webhook has converted does not tell in which version the store has the object.
+            is_stale = (kv := await self._store.latest(place)) is None or not encoding.equal(kv.value, value)
+        if is_same and not is_stale and not await self._store.is_outdated(place):
             return await self._unchanged(info, entry)
-        place, ttl = cache.prefix + entry.key, self._ttl(info)
         send = partial(self._store.replace, place, expected=entry.revision, ttl=ttl, lease=entry.lease)
         at, own = await _stored(info, new, write, (value, own), send)
         return Written(cache.written(entry.key, own, at, entry.lease)) if at else None

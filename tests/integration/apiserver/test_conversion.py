@@ -92,6 +92,15 @@ def test_a_watch_in_another_version_sees_all_in_order(
     assert [one["object"]["spec"]["schedule"] for one in events] == ["1", "2", "3", "4", "5", "5"]
 
 
+def store_as_v2(api: httpx.Client, made: Obj, *names: str) -> None:
+    """Changes the definition: it keeps the versions of these names."""
+    versions = [{**one, "storage": one["name"] == "v2"} for one in made["spec"]["versions"] if one["name"] in names]
+    change = {"spec": {"versions": versions}}
+    changed = api.patch(f"{DEFINITIONS}/{made['metadata']['name']}", json=change, headers=MERGE)
+    assert changed.status_code == 200, changed.text
+    caught_up(api)
+
+
 def test_objects_stored_in_different_versions_are_listed_alike(
     api: httpx.Client, namespace: str, hook: ConversionWebhook
 ) -> None:
@@ -99,15 +108,32 @@ def test_objects_stored_in_different_versions_are_listed_alike(
     group = establish(api, made)
     old, new = collection(group, namespace), collection(group, namespace, "v2")
     api.post(old, json=crontab(group, "a", cron="1"))
-    for one in made["spec"]["versions"]:
-        one["storage"] = one["name"] == "v2"
-    change = {"spec": {"versions": made["spec"]["versions"]}}
-    assert api.patch(f"{DEFINITIONS}/{made['metadata']['name']}", json=change, headers=MERGE).status_code == 200
-    caught_up(api)
+    store_as_v2(api, made, "v1", "v2")
     api.post(old, json=crontab(group, "b", cron="2"))
     for path, field in ((old, "cron"), (new, "schedule")):
         items = api.get(path).json()["items"]
         assert [(one["metadata"]["name"], one["spec"]) for one in items] == [("a", {field: "1"}), ("b", {field: "2"})]
+
+
+@pytest.mark.parametrize("through", ["v1", "v2"])
+def test_a_write_that_changes_nothing_moves_an_object_to_the_storage_version(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook, through: str
+) -> None:
+    """So operators migrate their objects, before they remove the old version."""
+    made = converted(hook)
+    group = establish(api, made)
+    body = crontab(group, "a", cron="1")
+    body["metadata"]["labels"] = {"converted": "yes"}  # or the webhook's own label would be a change
+    api.post(collection(group, namespace), json=body)
+    store_as_v2(api, made, "v1", "v2")
+    path = f"{collection(group, namespace, through)}/a"
+    moved = api.patch(path, json={}, headers=MERGE).json()
+    assert api.patch(path, json={}, headers=MERGE).json() == moved, "once is enough"
+    status = f"{DEFINITIONS}/{made['metadata']['name']}/status"
+    assert api.patch(status, json={"status": {"storedVersions": ["v2"]}}, headers=MERGE).status_code == 200
+    store_as_v2(api, made, "v2")
+    found = api.get(f"{collection(group, namespace, 'v2')}/a")
+    assert found.json().get("spec") == {"schedule": "1"}, found.text
 
 
 def test_owners_of_renamed_fields_keep_them(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:

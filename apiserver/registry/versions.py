@@ -66,7 +66,7 @@ async def encoded(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
         version = info.custom.versions[info.storage_version]
         if version.convert is not None and version is not info.custom:
             (stored,) = await version.convert([obj])
-            (seen,) = await info.custom.convert([stored]) if info.custom.convert is not None else (obj,)
+            (seen,) = await info.custom.convert([version.read(stored)]) if info.custom.convert is not None else (obj,)
             return encoding.for_storage(stored), encoding.for_storage(seen)
         if obj["apiVersion"] != version.api_version:
             value = encoding.for_storage(version.renamed(obj))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import json
 from collections.abc import Iterator
 from pathlib import Path
@@ -134,6 +135,18 @@ def test_a_write_that_changes_nothing_moves_an_object_to_the_storage_version(
     store_as_v2(api, made, "v2")
     found = api.get(f"{collection(group, namespace, 'v2')}/a")
     assert found.json().get("spec") == {"schedule": "1"}, found.text
+
+
+def test_defaults_of_the_storage_version_show_in_what_was_written_in_another(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook
+) -> None:
+    made = copy.deepcopy(converted(hook))
+    stored = made["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"]
+    stored["properties"]["color"]["default"] = "red"
+    group = establish(api, made)
+    new = collection(group, namespace, "v2")
+    answer = api.post(new, json={**crontab(group, "a", "v2"), "spec": {"schedule": "1"}}).json()
+    assert answer["spec"] == api.get(f"{new}/a").json()["spec"] == {"schedule": "1", "color": "red"}
 
 
 def test_owners_of_renamed_fields_keep_them(api: httpx.Client, namespace: str, hook: ConversionWebhook) -> None:

@@ -247,7 +247,7 @@ class Writer:
         on the cached object is only raised if the store still has the same version.
         """
         cache = self._feed.cache(info)
-        if write.dry_run:  # the store will not refuse what was based on an old state
+        if write.dry_run and cache.loaded:  # the store will not refuse what was based on an old state
             await self._feed.fresh(cache)
         entry: CacheEntry | None = cache.get(namespace if info.namespaced else "", name)
         is_from_store = entry is None
@@ -347,8 +347,9 @@ class Writer:
     async def _unchanged(self, info: ResourceInfo, entry: CacheEntry) -> Written | None:
         """The answer to a request that changes nothing; None if that was judged by an old version."""
         cache = self._feed.cache(info)
-        await self._feed.fresh(cache)
-        current = cache.entries.get(entry.key)
+        if cache.loaded:
+            await self._feed.fresh(cache)
+        current = cache.entries.get(entry.key) if cache.loaded else await self.latest(info, entry.namespace, entry.name)
         return Written(entry) if current is not None and current.revision == entry.revision else None
 
     async def _remove(self, info: ResourceInfo, entry: CacheEntry, final: CacheEntry, write: Write) -> Written | None:

@@ -23,11 +23,12 @@ async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> CacheEntry
     target = exchange.target
     revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from the store, too
     cache = core.feed.cache(info)
-    if revision is None:
-        await core.feed.fresh(cache)
-    elif revision:
-        await core.feed.reached(revision, cache)
-    entry = cache.get(target.namespace if info.namespaced else "", target.name)
+    if not cache.loaded:
+        entry = await core.writer.latest(info, target.namespace, target.name)
+    else:
+        if revision != 0:
+            await (core.feed.fresh(cache) if revision is None else core.feed.reached(revision, cache))
+        entry = cache.get(target.namespace if info.namespaced else "", target.name)
     if entry is None:
         raise errors.not_found(info.plural, info.group, target.name)
     return entry

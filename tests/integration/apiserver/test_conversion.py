@@ -186,3 +186,25 @@ def test_a_webhook_that_refuses_is_quoted(api: httpx.Client, namespace: str, hoo
     assert api.get(f"{old}/a").status_code == 200
     hook.refusal = ""
     assert api.get(f"{new}/a").json()["spec"] == {"schedule": "1"}
+
+
+def test_an_object_that_cannot_be_converted_hinders_no_request_for_another(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook
+) -> None:
+    """So it is after an operator's upgrade, until its webhook is there."""
+    made = converted(hook)
+    group = establish(api, made)
+    api.post(collection(group, namespace), json=crontab(group, "old", cron="1"))
+    hook.refusal = "no way"
+    store_as_v2(api, made, "v1", "v2")
+    new = collection(group, namespace, "v2")
+    created = api.post(new, json={**crontab(group, "a", "v2"), "spec": {"schedule": "1"}})
+    assert created.status_code == 201, created.text
+    assert api.get(f"{new}/a").json() == api.patch(f"{new}/a", json={}, headers=MERGE).json() == created.json()
+    for query in ("?dryRun=All", ""):
+        changed = api.patch(f"{new}/a{query}", json={"spec": {"color": "red"}}, headers=MERGE)
+        assert changed.json()["spec"] == {"schedule": "1", "color": "red"}
+    assert api.delete(f"{new}/a").status_code == 200
+    assert api.get(f"{new}/a").status_code == 404
+    for path in (new, f"{new}/old"):
+        assert "no way" in api.get(path).json()["message"]

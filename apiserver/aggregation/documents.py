@@ -112,17 +112,13 @@ REFERENCE, PARAMETER = "#/definitions/", "#/parameters/"
 
 
 class RemoteOpenApi:
-    """Each document is kept until the APIServices change, or the endpoints behind them."""
+    """Each document is kept until the APIServices change, or the endpoints behind them; a failure is not kept."""
 
     def __init__(self, backends: Backends, transport: BackendTransport) -> None:
         self._backends = backends
         self._transport = transport
-        self._kept: dict[tuple[str, str], Obj] = {}
+        self._kept: dict[tuple[str, str], bytes] = {}
         self._generation = -1
-
-    @property
-    def generation(self) -> int:
-        return self._backends.generation
 
     def answers(self, group: str, version: str) -> bool:
         return self._backends.find(group, version) is not None
@@ -130,31 +126,32 @@ class RemoteOpenApi:
     async def index(self) -> Obj:
         """Entries for the paths of `/openapi/v3`."""
         found: Obj = {}
-        for backend, document in await self._all("/openapi/v3"):
-            name = backend.path.strip("/")
-            entry = (document.get("paths") or {}).get(name)
+        for path, document in (await self._all("/openapi/v3")).items():
+            name = path.strip("/")
+            entry = (orjson.loads(document).get("paths") or {}).get(name)
             if isinstance(entry, dict):
                 found[name] = entry
         return found
 
-    async def v3(self, group: str, version: str) -> Obj | None:
-        """The document of a group version. None if its server has none."""
+    async def v3(self, group: str, version: str) -> bytes:
+        """The document of a group version. Empty if its server has none."""
         backend = self._backends.find(group, version)
-        if backend is None:
-            return None
-        return await self._fetch(backend, f"/openapi/v3{backend.path}")
+        return b"" if backend is None else await self._fetch(backend, f"/openapi/v3{backend.path}")
 
-    async def v2(self, known: Mapping[str, int]) -> Part | None:
-        """What other servers add to our document. `known`: hashes of our definitions by name."""
-        others = [(one.path, document) for one, document in await self._all("/openapi/v2")]
-        return await asyncio.to_thread(added, known, others) if others else None
+    async def v2(self) -> dict[str, bytes]:
+        """The documents of all servers that answer, by the path of their group version."""
+        return await self._all("/openapi/v2")
 
-    async def _all(self, path: str) -> list[tuple[AggregatedServer, Obj]]:
+    def part(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> Part:
+        """What the `documents` of `v2` add to ours. `known`: hashes of our definitions by name."""
+        return added(known, ((path, orjson.loads(document)) for path, document in documents.items()))
+
+    async def _all(self, path: str) -> dict[str, bytes]:
         backends = [one for one in self._backends.all() if one.available]
         found = await asyncio.gather(*(self._fetch(one, path) for one in backends))
-        return [(one, document) for one, document in zip(backends, found, strict=True) if document is not None]
+        return {one.path: document for one, document in zip(backends, found, strict=True) if document}
 
-    async def _fetch(self, backend: AggregatedServer, path: str) -> Obj | None:
+    async def _fetch(self, backend: AggregatedServer, path: str) -> bytes:
         if self._generation != self._backends.generation:
             self._kept.clear()
             self._generation = self._backends.generation
@@ -167,12 +164,12 @@ class RemoteOpenApi:
             found = orjson.loads(response.content) if response.status_code == 200 else None
         except (Unreachable, StatusError, ValueError) as error:
             log.info("OpenAPI of the APIService %s: %s", backend.name, error)
-            return None
+            return b""
         if not isinstance(found, dict) or len(response.content) > MAX_BYTES:
             log.info("OpenAPI of the APIService %s: %s is no document (%d)", backend.name, path, response.status_code)
-            return None
-        self._kept[key] = found
-        return found
+            return b""
+        self._kept[key] = response.content
+        return response.content
 
 
 def added(known: Mapping[str, int], others: Iterable[tuple[str, Obj]]) -> Part:

@@ -7,14 +7,15 @@ compressed, until the resources it describes change.
 import asyncio
 import gzip
 import hashlib
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 import orjson
 
 from apimachinery import Obj, errors
 from apimachinery.gvk import join_api_version
+from apimachinery.resources import ResourceInfo
 from apimachinery.schema import definitions
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
@@ -23,8 +24,8 @@ from apiserver.openapi.whole import BINARY, TEXT, Whole
 from apiserver.request.exchange import Exchange, Header
 from component_base.free_memory import empty_at_rest
 
-#: Versions of the catalog and of the other servers' resources; both only grow.
-Generation = tuple[int, int]
+#: Makes a compressed document of the resources that it describes; runs on another thread.
+Build = Callable[[Sequence[ResourceInfo]], bytes]
 JSON_TYPE = "application/json"
 #: The URL contains the document's hash, so its contents never change: kubectl caches the answer on disk.
 _FOR_EVER = ((b"cache-control", b"public, max-age=31536000, immutable"),)
@@ -35,17 +36,16 @@ _PROTOBUF = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 class Others(Protocol):
     """The OpenAPI documents of other API servers."""
 
-    @property
-    def generation(self) -> int: ...
-
     def answers(self, group: str, version: str) -> bool: ...
 
     async def index(self) -> Obj:
         """Their entries in `/openapi/v3`."""
 
-    async def v3(self, group: str, version: str) -> Obj | None: ...
+    async def v3(self, group: str, version: str) -> bytes: ...
 
-    async def v2(self, known: Mapping[str, int]) -> Part | None:
+    async def v2(self) -> Mapping[str, bytes]: ...
+
+    def part(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> Part:
         """Their part of our version 2 document. `known`: hashes of our definitions by name."""
 
 
@@ -53,7 +53,9 @@ class Document(NamedTuple):
     #: Compressed with gzip.
     data: bytes
     etag: str
-    made: Generation
+    #: The generation of the catalog, and a hash of what other servers have added.
+    made: int
+    theirs: str
 
 
 class OpenApi:
@@ -78,7 +80,8 @@ class OpenApi:
         if path == "/openapi/v2":
             binary = "protobuf" in exchange.headers.get("accept", "").split(",")[0]
             name = "v2.pb" if binary else "v2"
-            found = await self._get(name, partial(self._joined, self._whole[name]))
+            theirs = await self._others.v2() if self._others is not None else {}
+            found = await self._get(name, partial(self._joined, self._whole[name], theirs), theirs)
             await self._send(exchange, found, _PROTOBUF if binary else JSON_TYPE)
         elif path == "/openapi/v3":
             names = self._roots()
@@ -98,29 +101,27 @@ class OpenApi:
     async def check(self) -> str:
         return self.problem
 
-    async def _joined(self, whole: Whole) -> bytes:
-        await asyncio.to_thread(whole.update, tuple(self._catalog))
-        more = await self._others.v2(whole.marks()) if self._others is not None else None
-        return await asyncio.to_thread(whole.document, more)
+    def _joined(self, whole: Whole, theirs: Mapping[str, bytes], resources: Sequence[ResourceInfo]) -> bytes:
+        whole.update(resources)
+        return whole.document(self._others.part(whole.marks(), theirs) if self._others and theirs else None)
 
     async def _v3(self, exchange: Exchange, name: str) -> None:
         if name in self._roots():
-            found = await self._get(name, lambda: _encoded(documents.root_v3, name, self._version))
+            found = await self._get(name, lambda _: _encoded(documents.root_v3(name, self._version)))
         else:
-            found = await self._get(name, partial(self._of_version, *self._group_version(name)))
+            found = await self._of_version(name, *self._group_version(name))
         asked = exchange.query.get("hash", "")
         if asked and asked != found.etag:
             await exchange.answer(301, b"", JSON_TYPE, [(b"location", _address(name, found.etag).encode())])
             return
         await self._send(exchange, found, JSON_TYPE, _FOR_EVER if asked else ())
 
-    async def _of_version(self, group: str, version: str) -> bytes:
+    async def _of_version(self, name: str, group: str, version: str) -> Document:
         if self._others is not None and self._others.answers(group, version):
-            found = await self._others.v3(group, version)
-            if found is None:
+            if not (found := await self._others.v3(group, version)):
                 raise errors.path_not_found()
-            return await _encoded(lambda: found)
-        return await _encoded(documents.v3, self._catalog.of(group, version), group, version, self._version)
+            return await self._get(name, lambda _: gzip.compress(found, 1), {name: found})
+        return await self._get(name, lambda served: _encoded(documents.v3(served, group, version, self._version)))
 
     def _roots(self) -> list[str]:
         """The documents of paths that belong to no group version."""
@@ -141,33 +142,34 @@ class OpenApi:
             raise errors.path_not_found()
         return group, version
 
-    def _etag(self, name: str) -> str:
-        """Computed from the inputs of the document, so that the index can be made without building documents."""
+    def _described(self, name: str) -> Sequence[ResourceInfo]:
         parts = name.split("/")
-        whole = name in self._whole
-        described = self._catalog if whole else self._catalog.of("/".join(parts[1:-1]), parts[-1])
+        return tuple(self._catalog) if name in self._whole else self._catalog.of("/".join(parts[1:-1]), parts[-1])
+
+    def _etag(self, name: str, theirs: str = "") -> str:
+        """Computed from the inputs of the document, so that the index can be made without building documents."""
         served = ",".join(
             f"{info.plural}:{info.custom.digest if info.custom else ','.join(one.name for one in info.subresources)}"
-            for info in described
+            for info in self._described(name)
         )
-        others = self._others.generation if self._others and (whole or not served) else 0
-        text = f"{definitions.VERSION} {self._version} {name} {served} {others}"
+        text = f"{definitions.VERSION} {self._version} {name} {served} {theirs}"
         return hashlib.sha512(text.encode()).hexdigest().upper()
 
-    async def _get(self, name: str, build: Callable[[], Awaitable[bytes]]) -> Document:
-        """The up-to-date document. Requests that arrive while it is built wait for the same result."""
-        asked = self._generation()
+    async def _get(self, name: str, build: Build, added: Mapping[str, bytes] | None = None) -> Document:
+        """The up-to-date document. Requests that arrive while it is built wait for the same result.
+
+        What other servers have `added` is fetched before, since they may hang.
+        """
+        asked = self._catalog.generation
+        theirs = ",".join(f"{path}:{hashlib.sha256(data).hexdigest()}" for path, data in (added or {}).items())
         async with self._building:
             self._forget_gone()
             kept = self._kept.get(name)
-            if kept is not None and all(one >= other for one, other in zip(kept.made, asked, strict=True)):
+            if kept is not None and kept.made >= asked and kept.theirs == theirs:
                 return kept
-            made, etag = self._generation(), self._etag(name)
-            if kept is not None and kept.etag == etag:
-                data = kept.data
-            else:
-                data = await self._built(name, build)
-            self._kept[name] = Document(data, etag, made)
+            made, etag = self._catalog.generation, self._etag(name, theirs)
+            data = kept.data if kept is not None and kept.etag == etag else await self._built(name, build)
+            self._kept[name] = Document(data, etag, made, theirs)
             return self._kept[name]
 
     def _forget_gone(self) -> None:
@@ -185,15 +187,9 @@ class OpenApi:
             for whole in self._whole.values():
                 whole.forget_gone(self._catalog)
 
-    def _generation(self) -> Generation:
-        return self._catalog.generation, self._others.generation if self._others else 0
-
-    async def _built(self, name: str, build: Callable[[], Awaitable[bytes]]) -> bytes:
+    async def _built(self, name: str, build: Build) -> bytes:
         try:
-            data = await build()
-        except errors.StatusError:
-            self._kept.pop(name, None)
-            raise
+            data = await asyncio.to_thread(build, self._described(name))
         except Exception as error:
             self.problem = f"{name}: {type(error).__name__}"
             raise
@@ -212,9 +208,9 @@ class OpenApi:
             await exchange.answer(200, await asyncio.to_thread(gzip.decompress, found.data), content_type, headers)
 
 
-async def _encoded(build: Callable[..., Obj], *arguments: Any) -> bytes:
+def _encoded(document: Obj) -> bytes:
     """Compressed with gzip."""
-    return await asyncio.to_thread(lambda: gzip.compress(orjson.dumps(build(*arguments)), 1))
+    return gzip.compress(orjson.dumps(document), 1)
 
 
 def _address(name: str, etag: str) -> str:

@@ -229,12 +229,12 @@ async def test_the_schemas_of_a_server_are_read_again_when_its_pods_are_replaced
     objects, transport = MemoryObjects(), Recorded(b'{"release":1}')
     stored(objects, api_service())
     documents = RemoteOpenApi(Backends(objects), transport)
-    assert await documents.v3("g.example", "v1") == {"release": 1}
+    assert await documents.v3("g.example", "v1") == b'{"release":1}'
     transport.answer = b'{"release":2}'
     for service, release in (("another", 1), ("s", 2)):
         metadata = {"labels": {"kubernetes.io/service-name": service}}
         objects.put("endpointslices", f"{service}-x", "n", "discovery.k8s.io", metadata=metadata)
-        assert await documents.v3("g.example", "v1") == {"release": release}
+        assert await documents.v3("g.example", "v1") == b'{"release":%d}' % release
 
 
 async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> None:

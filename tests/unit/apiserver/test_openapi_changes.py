@@ -19,7 +19,7 @@ from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
 from apiserver.catalog import Catalog
 from apiserver.openapi import documents
-from apiserver.openapi.serve import OpenApi
+from apiserver.openapi.serve import OpenApi, Others
 from apiserver.openapi.whole import BINARY, TEXT, Whole, joined, pack
 from apiserver.request.exchange import Exchange
 from component_base.free_memory import empty_caches
@@ -33,8 +33,8 @@ def thing(generation: int = 1, **properties: Obj) -> ResourceInfo:
 
 
 class Client:
-    def __init__(self, catalog: Catalog) -> None:
-        self._openapi = OpenApi(catalog, "v1.37.0")
+    def __init__(self, catalog: Catalog, others: Others | None = None) -> None:
+        self._openapi = OpenApi(catalog, "v1.37.0", others)
 
     async def get(self, path: str, **headers: str) -> tuple[int, dict[str, str], bytes]:
         sent: list[MutableMapping[str, Any]] = []

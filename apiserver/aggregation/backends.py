@@ -228,7 +228,7 @@ class Registration:
         """Runs for ever once the caches are filled: follows the catalog, and reverts changes by others."""
         self._catalog.on_change(self._changed.set)
         await self._objects.synced(APISERVICES)
-        self._objects.on_change(APISERVICES, lambda old, new: self._changed.set() if old is not None else None)
+        self._objects.on_change(APISERVICES, lambda old, new: self._changed.set())
         starting = True
         while True:
             self._changed.clear()

@@ -27,6 +27,7 @@ from apiserver.request.exchange import Exchange
 from apiserver.webhooks.services import Address
 from serving.client_certificates import HeaderNames
 from tests.unit.apiserver.memory_objects import MemoryObjects
+from tests.unit.apiserver.test_redefinition import turns
 
 GROUP = "apiregistration.k8s.io"
 
@@ -141,6 +142,19 @@ def test_what_is_kept_automatically() -> None:
     assert registration.superfluous(custom, set(wanted), starting=False)
     assert not registration.superfluous(apps, set(wanted), starting=True)
     assert not registration.superfluous({"metadata": {"name": "x"}, "spec": {}}, set(wanted), starting=True)
+
+
+async def test_an_apiservice_goes_that_the_cache_learns_of_after_its_kinds_are_gone() -> None:
+    """Their definition was deleted right after it was made."""
+    objects = MemoryObjects()
+    keeping = registration.Registration(objects, Catalog([]), objects.clock)
+    running = asyncio.ensure_future(keeping.run())
+    await keeping.complete.wait()
+    late = {"labels": {registration.LABEL: registration.ALWAYS}}
+    objects.put("apiservices", "v1.g.example", "", GROUP, metadata=late, spec={"group": "g.example", "version": "v1"})
+    await turns()
+    running.cancel()
+    assert objects.list(registration.APISERVICES) == []
 
 
 def test_users_in_headers() -> None:

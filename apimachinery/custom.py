@@ -4,6 +4,7 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Protocol
 
 from apimachinery import Obj
+from apimachinery.resources import ResourceInfo
 from apimachinery.scale_paths import ScalePaths
 from apimachinery.schema.nodes import Field, Findings
 
@@ -33,6 +34,8 @@ class CustomKind(Protocol):
     def keep_unknown(self) -> bool: ...
     @property
     def versions(self) -> "Mapping[str, CustomKind]": ...
+    @property
+    def resources(self) -> Sequence[ResourceInfo]: ...
     @property
     def terminating(self) -> bool: ...
     @property

@@ -79,12 +79,12 @@ class CustomKinds:
 
     def _add(self, made: Definition) -> None:
         self._installed[made.name] = made
-        for name, info in made.resources.items():
-            version = made.versions[name]
-            if made.by_webhook:
+        if made.by_webhook:
+            for version in made.versions.values():
                 version.convert = functools.partial(self._converter.convert, made.conversion, version)
+            for name, info in made.resources.items():
                 self._feed.serve(info, name, functools.partial(self._cache, made, name))
-        if not made.by_webhook:
+        else:
             self._feed.serve(made.resources[made.storage], "", functools.partial(self._cache, made, ""))
         for name in made.served:
             self._catalog.add(made.resources[name])
@@ -96,9 +96,8 @@ class CustomKinds:
         known = self._installed.pop(name, None)
         if known is None:
             return
-        for version, info in known.resources.items():
-            if version in known.served:
-                self._catalog.remove(info)
+        for version in known.served:
+            self._catalog.remove(known.resources[version])
         self._feed.forget(next(iter(known.resources.values())))
 
     def _cache(self, made: Definition, view: str, drop: GiveUp) -> ResourceCache:
@@ -155,14 +154,11 @@ class Definition:
         self.storage = next(one["name"] for one in spec["versions"] if one.get("storage"))
         self.served = [one["name"] for one in spec["versions"] if one.get("served")]
         self.versions: Mapping[str, CustomVersion] = {one["name"]: self._version(spec, one) for one in spec["versions"]}
+        every = tuple(map(self._resource, self.versions.values()))
         for one in self.versions.values():
-            one.versions = self.versions
+            one.versions, one.resources = self.versions, every
         self.selectable = tuple(dict.fromkeys(path for one in self.versions.values() for path in one.selectable))
-        self.resources = {
-            name: self._resource(version)
-            for name, version in self.versions.items()
-            if name in self.served or name == self.storage
-        }
+        self.resources = {one.version: one for one in every if one.version in (*self.served, self.storage)}
 
     @property
     def by_webhook(self) -> bool:

@@ -142,11 +142,11 @@ class Hooks:
 
 
 def equivalents(asked: Asked, served: Iterable[ResourceInfo]) -> list[ResourceInfo]:
-    """Other groups and versions that serve the same stored objects."""
+    """Other groups and versions of the same stored objects; of a custom kind also those that are not served."""
     info = asked.info
     return [
         one
-        for one in served
+        for one in (served if info.custom is None else info.custom.resources)
         if (one.etcd_prefix == info.etcd_prefix or one.group_resource == info.group_resource)
         and one.is_stored
         and (one.group, one.version) != (info.group, info.version)

@@ -8,6 +8,7 @@ from apimachinery import Obj, names
 from apimachinery.custom import Convert
 from apimachinery.fields import ErrorKind, Errors, FieldError, Path, invalid, quote
 from apimachinery.kind import BY_AUTHORS, EVERY_FIELD, Kind, Rules
+from apimachinery.resources import ResourceInfo
 from apimachinery.scale_paths import ScalePaths
 from apimachinery.schema.nodes import Field, Findings
 from kinds.custom import lists, types
@@ -58,6 +59,8 @@ class CustomVersion:
         self.keep_unknown = keep_unknown
         #: All versions of the definition by name, including this one.
         self.versions: Mapping[str, CustomVersion] = {self.name: self}
+        #: Their resources, whether they are served or not.
+        self.resources: tuple[ResourceInfo, ...] = ()
         #: The definition is being deleted: no new objects are allowed.
         self.terminating = False
         #: Converts objects of other versions to this one, all in one call; None if only the version's name changes.

@@ -250,8 +250,11 @@ def test_another_version_of_a_resource_is_converted(api: httpx.Client, namespace
             assert api.post(f"/apis/autoscaling/v1/{path}", json=body).json()["spec"]["maxReplicas"] == 3
 
 
-def test_custom_kinds_are_mutated_in_the_version_that_a_rule_names(api: httpx.Client, namespace: str) -> None:
-    group = establish(api, definition(version("v1"), version("v2", storage=False)))
+@pytest.mark.parametrize("served", [True, False])
+def test_custom_kinds_are_mutated_in_the_version_that_a_rule_names(
+    api: httpx.Client, namespace: str, served: bool
+) -> None:
+    group = establish(api, definition(version("v1"), {**version("v2", storage=False), "served": served}))
 
     def verdict(asked: Obj) -> Obj:
         return patch(

@@ -5,9 +5,11 @@ This is a compare-and-swap of each quota's status, so that no two requests can t
 fails afterwards leaves its charge behind until the quota controller counts again, as in upstream.
 """
 
+import asyncio
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from functools import partial
+from weakref import WeakValueDictionary
 
 from msgspec import to_builtins
 
@@ -54,6 +56,8 @@ class ResourceQuota(Plugin):
         super().__init__(parts)
         self._limited: Counter[str] = Counter()
         self._demands: Sequence[LimitedResource] = ()
+        #: By namespace. Requests take turns: of writes that overlap, all but one would be made again and again.
+        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._objects.on_change(QUOTAS, self._count)
 
     def configure(self, data: bytes) -> None:
@@ -103,7 +107,8 @@ class ResourceQuota(Plugin):
             return {**current, "status": {**status, "used": used}}
 
         metadata = stored["metadata"]
-        await self._objects.update_raw(QUOTAS, metadata["namespace"], metadata["name"], change)
+        async with self._turns.setdefault(metadata["namespace"], asyncio.Lock()):
+            await self._objects.update_raw(QUOTAS, metadata["namespace"], metadata["name"], change)
 
 
 class Charge:

@@ -363,6 +363,25 @@ class TestResourceQuota:
         assert sum(isinstance(result, StatusError) for result in results) == 1
         assert self.used(objects) == {"count/configmaps": "1"}
 
+    async def test_many_at_once_do_not_spoil_each_others_writes(
+        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        """Of writes that overlap, the store takes one; all others are made again, and again."""
+        self.quota(objects, {"count/configmaps": "20"})
+        tries = 0
+
+        async def swap(*about: Any) -> Obj:
+            nonlocal tries
+            while True:
+                tries, before = tries + 1, objects.writes
+                await asyncio.sleep(0)
+                if objects.writes == before:
+                    return await objects.update(*about)
+
+        monkeypatch.setattr(objects, "update_raw", swap)
+        await asyncio.gather(*(admit(chain, request("configmaps", {"metadata": {"name": "m"}})) for _ in range(20)))
+        assert (self.used(objects), tries) == ({"count/configmaps": "20"}, 20)
+
     async def test_what_a_second_quota_refuses_is_given_back(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"pods": "5"}, name="a")
         self.quota(objects, {"pods": "5"}, name="b")

@@ -80,6 +80,8 @@ class Availability:
         self._transport = transport
         self._clock = clock
         self._seen: dict[str, _Seen] = {}
+        #: Each server has a task of its own while it is checked, since it may hang.
+        self._checking: set[str] = set()
         self._unavailable: dict[str, bool] = {}
         #: How often each APIService became unavailable, by reason.
         self._turns: Counter[tuple[str, str]] = Counter()
@@ -87,22 +89,23 @@ class Availability:
 
     async def run(self) -> None:
         """Checks servers for ever; run it as a background task."""
-        while True:
-            self._backends.touched.clear()
-            backends = self._backends.all()
-            for name in self._seen.keys() - {one.name for one in backends}:
-                del self._seen[name]
-                self._unavailable.pop(name, None)
-            due = [one for one in backends if self._is_due(one)]
-            if due:
-                await asyncio.gather(*(self._check(one) for one in due))
-            for name in self._backends.turned_local():
-                await self._write(name, LOCAL)
-            next_due = min((seen.due for seen in self._seen.values()), default=None)
-            left = None if next_due is None else max(0.0, next_due - self._clock.monotonic())
-            with suppress(TimeoutError):
-                async with asyncio.timeout(left):
-                    await self._backends.touched.wait()
+        async with asyncio.TaskGroup() as checks:
+            while True:
+                self._backends.touched.clear()
+                backends = self._backends.all()
+                for name in self._seen.keys() - {one.name for one in backends}:
+                    del self._seen[name]
+                    self._unavailable.pop(name, None)
+                for one in backends:
+                    if one.name not in self._checking and self._is_due(one):
+                        self._checking.add(one.name)
+                        checks.create_task(self._check(one))
+                for name in self._backends.turned_local():
+                    await self._write(name, LOCAL)
+                due = [seen.due for name, seen in self._seen.items() if name not in self._checking]
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(min(due) - self._clock.monotonic() if due else None):
+                        await self._backends.touched.wait()
 
     def _is_due(self, backend: AggregatedServer) -> bool:
         seen = self._seen.get(backend.name)
@@ -127,6 +130,8 @@ class Availability:
             retry = min(ASK_SECONDS, before.retry * 2 if before and before.retry < ASK_SECONDS else FIRST_RETRY_SECONDS)
         self._seen[backend.name] = _Seen(fingerprint, self._clock.monotonic() + retry, retry)
         await self._write(backend.name, condition)
+        self._checking.remove(backend.name)
+        self._backends.touched.set()
 
     async def _ask(self, backend: AggregatedServer) -> Obj:
         problem = await self._ask_once(backend)

@@ -13,7 +13,7 @@ import pytest
 
 from apimachinery import Obj
 from apiserver.aggregation import backends as registration
-from apiserver.aggregation.availability import PASSED, available, unreachable
+from apiserver.aggregation.availability import PASSED, Availability, available, unreachable
 from apiserver.aggregation.backends import AggregatedServer, Backends, backend_of
 from apiserver.aggregation.documents import STALE, RemoteDiscovery, RemoteOpenApi, added
 from apiserver.aggregation.forwarding import BackendTransport, Forwarder, escaped, identity
@@ -230,6 +230,24 @@ class Recorded(BackendTransport):
             return httpx.Response(200, stream=httpx.ByteStream(self.answer))
 
         return httpx.AsyncClient(transport=httpx.MockTransport(answer))
+
+
+class HangsForOne(Recorded):
+    async def get(self, backend: AggregatedServer, *_: Any, **__: Any) -> httpx.Response:
+        if backend.group == "hangs.example":
+            await asyncio.Event().wait()
+        return httpx.Response(200)
+
+
+async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None:
+    objects = MemoryObjects()
+    objects.put("services", "s", "n", spec={"type": "ExternalName"})
+    running = asyncio.ensure_future(Availability(objects, Backends(objects), HangsForOne(), objects.clock).run())
+    for group in ("hangs.example", "g.example"):
+        stored(objects, api_service(group))
+        await turns()
+    running.cancel()
+    assert [one["spec"]["group"] for one in objects.list(registration.APISERVICES) if one["status"]] == ["g.example"]
 
 
 async def test_a_discovery_document_that_is_none_ends_nothing() -> None:

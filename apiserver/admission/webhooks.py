@@ -64,17 +64,12 @@ class Webhooks(Plugin):
         if not hook.conditions:
             return True
         # Imported late: most clusters have no match conditions, and CEL is large.
-        from apiserver.admission.policies.bindings import conditions_match
+        from apiserver.admission.policies.bindings import Answers, bindings, settled
 
-        objects = await seen_as(invocation.info, request)
-        found = await conditions_match(
-            hook.compiled_conditions(),
-            request,
-            invocation.info,
-            objects,
-            self._authorizer,
-            fail=not hook.ignore_failures,
-        )
+        answers = Answers(self._authorizer)
+        known = bindings(request, invocation.info, *await seen_as(invocation.info, request), answers)
+        conditions = hook.compiled_conditions()
+        found = await settled(lambda: conditions.evaluate(known, fail=not hook.ignore_failures), answers)
         if found.error:
             log.warning("match conditions of webhook %s failed, the request is refused: %s", hook.name, found.error)
             raise refuse(request, found.error)

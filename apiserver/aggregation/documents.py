@@ -102,7 +102,7 @@ class RemoteDiscovery:
 def _object(data: bytes) -> Obj:
     found = orjson.loads(data)
     if not isinstance(found, dict):
-        raise ValueError("a discovery document is no JSON object")
+        raise ValueError("the document is no JSON object")
     return found
 
 
@@ -161,12 +161,11 @@ class RemoteOpenApi:
         try:
             accept = {"accept": "application/json"}
             response = await self._transport.get(backend, path, AGGREGATOR, OPENAPI_SECONDS, accept)
-            found = orjson.loads(response.content) if response.status_code == 200 else None
+            if response.status_code != 200 or len(response.content) > MAX_BYTES:
+                raise ValueError(f"{path} is no document ({response.status_code})")
+            _object(response.content)
         except (Unreachable, StatusError, ValueError) as error:
             log.info("OpenAPI of the APIService %s: %s", backend.name, error)
-            return b""
-        if not isinstance(found, dict) or len(response.content) > MAX_BYTES:
-            log.info("OpenAPI of the APIService %s: %s is no document (%d)", backend.name, path, response.status_code)
             return b""
         self._kept[key] = response.content
         return response.content

@@ -66,16 +66,13 @@ class Converter:
 
 
 def _objects(answer: Obj, api_version: str, uid: str) -> list[Any]:
-    response = answer.get("response")
-    if api_version.endswith("/v1") and (answer.get("kind"), answer.get("apiVersion")) != (
-        "ConversionReview",
-        api_version,
-    ):
+    response, is_strict = answer.get("response"), api_version.endswith("/v1")
+    if is_strict and (answer.get("kind"), answer.get("apiVersion")) != ("ConversionReview", api_version):
         got = f"{answer.get('apiVersion', '')}, Kind={answer.get('kind', '')}"
         raise ConversionFailed(f"expected webhook response of {api_version}, Kind=ConversionReview, got {got}")
     if not isinstance(response, dict):
         raise ConversionFailed("no response provided")
-    if api_version.endswith("/v1") and response.get("uid") != uid:
+    if is_strict and response.get("uid") != uid:
         raise ConversionFailed(f"expected response.uid={quote(uid)}, got {quote(str(response.get('uid', '')))}")
     result = response.get("result") or {}
     if result.get("status") != "Success":

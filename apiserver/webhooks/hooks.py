@@ -126,7 +126,7 @@ class Hooks:
         return found
 
     def _match(self, asked: Asked) -> Iterable[Invocation]:
-        others: list[ResourceInfo] | None = None
+        others = equivalents(asked, self._catalog)
         for key in sorted(self._configurations):
             if key[0] and asked.info.group == REGISTRATION and asked.info.kind in EXEMPT_KINDS:
                 return
@@ -134,8 +134,6 @@ class Hooks:
                 if any(matches(rule, asked, asked.info) for rule in hook.rules):
                     yield Invocation(hook, asked.info)
                 elif hook.equivalent:
-                    if others is None:
-                        others = equivalents(asked, self._catalog)
                     seen = [one for rule in hook.rules for one in others if matches(rule, asked, one)]
                     if seen:
                         yield Invocation(hook, seen[0])

@@ -18,7 +18,6 @@ from apiserver.authn.chain import AUTHENTICATED
 from apiserver.authn.service_account import group_names, username
 from apiserver.ports import AccessDecision, AdmissionRequest, Attributes, AuthorizationFailed, Authorizer, Objects, User
 from apiserver.webhooks import review
-from kinds.admissionregistration.expressions.conditions import Match, MatchConditions
 
 T = TypeVar("T")
 
@@ -126,20 +125,3 @@ async def bindings_of(
     if invocation.policy.param_kind is not None:
         found["params"] = invocation.params
     return found
-
-
-async def conditions_match(
-    conditions: MatchConditions,
-    request: AdmissionRequest,
-    seen: ResourceInfo,
-    objects: tuple[Obj | None, Obj | None],
-    authorizer: Authorizer,
-    *,
-    fail: bool,
-) -> Match:
-    """Whether the match conditions of a webhook hold for a request. `objects` are the new and the old object as the
-    webhook sees them; `fail` is whether its failure policy is Fail.
-    """
-    answers = Answers(authorizer)
-    known = bindings(request, seen, *objects, answers)
-    return await settled(lambda: conditions.evaluate(known, fail=fail), answers)

@@ -1,7 +1,7 @@
 """The HTTPS client of webhooks: one POST, one answer, both JSON objects.
 
-Connections are reused. Since a webhook is somebody else's program, the client follows no
-redirects and reads answers only up to a limit. It ignores the environment's proxies.
+Connections are reused. Since a webhook is somebody else's program, the client follows no redirects to other
+servers and reads answers only up to a limit. It ignores the environment's proxies.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit, urlunsplit
+from urllib.parse import urljoin, urlsplit, urlunsplit
 
 import orjson
 
@@ -38,6 +38,7 @@ MAX_SERVERS = 64
 IDLE_CONNECTIONS = 32
 #: Callers have their own limit, of 30 s at most.
 CONNECT_SECONDS = 60.0
+MOST_TRIES = 11
 _HEADERS = {
     "Content-Type": "application/json",
     "Accept": "application/json, */*",
@@ -106,7 +107,14 @@ class WebhookClient:
         try:
             async with asyncio.timeout(timeout):
                 connections = await self._to(hook, address, user)
-                status, data = await _post(connections, url, headers, orjson.dumps(body), limit)
+                for _ in range(MOST_TRIES):
+                    status, data, location, pause = await _post(connections, url, headers, orjson.dumps(body), limit)
+                    if status in (307, 308) and _server(moved := urljoin(url, location)) == _server(url):
+                        url = moved  # FastAPI and Flask ask for the slash at the end that the cleaning has removed
+                    elif (status == 429 or status >= 500) and pause.isdecimal():
+                        await asyncio.sleep(min(float(pause), timeout))
+                    else:
+                        break
         except TimeoutError:
             raise WebhookError(f'Post "{url}": {DEADLINE}') from None
         except (httpx.TransportError, OSError) as error:
@@ -147,9 +155,15 @@ class WebhookClient:
         return self._connections[key]
 
 
+def _server(url: str) -> tuple[str, str | None, int]:
+    parts = urlsplit(url)
+    return parts.scheme, parts.hostname, parts.port or 443
+
+
 async def _post(
     connections: Connections, url: str, headers: Mapping[str, str], body: bytes, limit: int
-) -> tuple[int, bytes]:
+) -> tuple[int, bytes, str, str]:
+    """Status, body, Location and Retry-After."""
     parts = urlsplit(url)
     request = "POST", target(f"{parts.path}?{parts.query}", ()), headers, body, None
     try:
@@ -157,14 +171,12 @@ async def _post(
     except httpx.RemoteProtocolError:  # the other side was closing a kept connection
         reply = await connections.send(*request)
     try:
-        pieces: list[bytes] = []
-        size = 0
+        data = bytearray()
         while chunk := await reply.chunk():
-            size += len(chunk)
-            if size > limit:
+            data += chunk
+            if len(data) > limit:
                 raise WebhookError(f"the answer is longer than {limit} bytes")
-            pieces.append(chunk)
-        return reply.status, b"".join(pieces)
+        return reply.status, bytes(data), "".join(reply.header("location")), "".join(reply.header("retry-after"))
     finally:
         await reply.close()
 

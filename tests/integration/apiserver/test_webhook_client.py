@@ -146,3 +146,31 @@ async def test_useless_answers(client: WebhookClient, answer: Answer, text: str)
             await client.call(hook, {}, 10, limit=1000)
         assert str(caught.value) == text
         assert len(server.requests) == 1
+
+
+@pytest.mark.parametrize(
+    ("status", "headers", "then"),
+    [
+        (307, {"location": "https://{host}/v/?timeout=10s"}, "/v/?timeout=10s"),
+        (308, {"location": "/v/?a"}, "/v/?a"),
+        (429, {"retry-after": "0"}, "/v?timeout=10s"),
+        (503, {"retry-after": "0"}, "/v?timeout=10s"),
+    ],
+)
+async def test_a_webhook_is_asked_again_where_and_when_it_says(
+    client: WebhookClient, status: int, headers: dict[str, str], then: str
+) -> None:
+    """As upstream 1.36 does. It also goes to other servers, which we do not."""
+
+    def answer(request: Request) -> Answer:
+        if len(server.requests) == 2:
+            return echo(request)
+        return Answer(status, b"", {name: value.format(**request.headers) for name, value in headers.items()})
+
+    with HttpsServer(answer) as server:
+        hook = hook_of({"url": f"{server.url}/v/", "caBundle": bundle(server)})
+        said = await client.call(hook, {"a": 1}, 10)
+        assert (said["path"], said["got"]) == (then, {"a": 1})
+        with pytest.raises(WebhookError):
+            await client.call(hook, {}, 10)
+        assert len(server.requests) == 2 + 11, "not for ever"

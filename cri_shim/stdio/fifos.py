@@ -29,33 +29,53 @@ def open_reader(path: str) -> int:
     return descriptor
 
 
-class FifoReader:
+class _End:
+    """One end of a FIFO. Closing it wakes the task that waits for it."""
+
+    def __init__(self, descriptor: int) -> None:
+        self._descriptor = descriptor
+        self._woken = asyncio.Event()
+
+    async def _ready(self, *, write: bool) -> None:
+        loop = asyncio.get_running_loop()
+        self._woken.clear()
+        (loop.add_writer if write else loop.add_reader)(self._descriptor, self._woken.set)
+        try:
+            await self._woken.wait()
+        finally:
+            if self._descriptor >= 0:  # once it is closed, its number may be that of another file
+                (loop.remove_writer if write else loop.remove_reader)(self._descriptor)
+
+    def close(self) -> None:
+        if self._descriptor >= 0:
+            asyncio.get_running_loop().remove_reader(self._descriptor)
+            asyncio.get_running_loop().remove_writer(self._descriptor)
+            os.close(self._descriptor)
+            self._descriptor = -1
+            self._woken.set()
+
+
+class FifoReader(_End):
     """Reads until the end, chunk by chunk; a slow reader slows down the writer."""
 
     def __init__(self, path: str) -> None:
-        self._descriptor = open_reader(path)
+        super().__init__(open_reader(path))
 
     async def read(self) -> bytes:
         """The next bytes, empty at the end. Waits for the first writer; its absence does not count as the end."""
         while self._descriptor >= 0:
-            await _ready(self._descriptor, write=False)
+            await self._ready(write=False)
             if self._descriptor >= 0:
                 with contextlib.suppress(BlockingIOError):
                     return os.read(self._descriptor, READ_SIZE)
         return b""
 
-    def close(self) -> None:
-        if self._descriptor >= 0:
-            asyncio.get_running_loop().remove_reader(self._descriptor)
-            os.close(self._descriptor)
-            self._descriptor = -1
 
-
-class FifoWriter:
+class FifoWriter(_End):
     """Opened for reading and writing, so that opening neither blocks nor fails before the other side exists."""
 
     def __init__(self, path: str) -> None:
-        self._descriptor = os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC)
+        super().__init__(os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC))
         self._turn = asyncio.Lock()  # several clients may be attached, and the loop wakes only the last that waits
 
     async def write(self, data: bytes) -> None:
@@ -67,28 +87,7 @@ class FifoWriter:
                 try:
                     view = view[os.write(self._descriptor, view) :]
                 except BlockingIOError:
-                    await _ready(self._descriptor, write=True)
-
-    def close(self) -> None:
-        if self._descriptor >= 0:
-            asyncio.get_running_loop().remove_writer(self._descriptor)
-            os.close(self._descriptor)
-            self._descriptor = -1
-
-
-async def _ready(descriptor: int, *, write: bool) -> None:
-    loop = asyncio.get_running_loop()
-    ready: asyncio.Future[None] = loop.create_future()
-
-    def settle() -> None:
-        if not ready.done():
-            ready.set_result(None)
-
-    (loop.add_writer if write else loop.add_reader)(descriptor, settle)
-    try:
-        await ready
-    finally:
-        (loop.remove_writer if write else loop.remove_reader)(descriptor)
+                    await self._ready(write=True)
 
 
 @dataclass(frozen=True, slots=True)

@@ -330,3 +330,12 @@ def test_a_full_disk_leaves_whole_lines_and_one_warning(
     log.close()
     assert path.read_bytes() == one + later
     assert len(caplog.records) == 1
+
+
+async def test_a_client_that_waits_for_room_learns_that_another_has_closed_the_input(io: ContainerIO) -> None:
+    writing = asyncio.create_task(io.write_stdin(b"a" * (1 << 20)))
+    await asyncio.sleep(0)
+    io.close_stdin()
+    await asyncio.sleep(0)
+    await asyncio.sleep(0)
+    assert isinstance(writing.exception(), BrokenPipeError)

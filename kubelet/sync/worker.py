@@ -46,6 +46,7 @@ from kubelet.sync.plan import compute_pod_actions
 from kubelet.sync.publish import StatusPublisher
 from kubelet.sync.resize import Resizer
 from kubelet.sync.status import generate_status, known_status
+from kubelet.sync.stop import grace_period
 from kubelet.volumes.payload import VolumeError
 
 log = logging.getLogger(__name__)
@@ -64,6 +65,10 @@ class Stage(StrEnum):
     TERMINATING = "terminating"
     TERMINATED = "terminated"
     DONE = "done"
+
+
+#: Containers may run in these stages.
+ACTIVE = Stage.SYNC, Stage.TERMINATING
 
 
 class Alarm:
@@ -142,7 +147,7 @@ class PodWorker:
     @property
     def needs_room(self) -> bool:
         """Also before admission. Not once it is deleted: the scheduler may have given its resources to others."""
-        return not self.is_gone and self.stage in (Stage.SYNC, Stage.TERMINATING)
+        return not self.is_gone and self.stage in ACTIVE
 
     # -- Called by others
 
@@ -172,11 +177,12 @@ class PodWorker:
             self._publisher.observed(mirror)
 
     def end(self, verdict: PodFailure) -> None:
-        """Stops the pod for a reason of the node; it stays in the API as Failed. Hurries one that is being deleted."""
-        given, told = self.pod.metadata.deletionGracePeriodSeconds, verdict.grace
-        hurries = self.stage is Stage.TERMINATING and given is not None and told is not None and told < given
-        if self._verdict is None and (self.stage is Stage.SYNC or hurries):
-            self._verdict = verdict
+        """Stops the pod for a reason of the node; it stays in the API as Failed. Hurries one that is made to end."""
+        first, told = self._verdict, verdict.grace
+        is_stopped = first is not None or self.pod.metadata.deletionGracePeriodSeconds is not None
+        is_less = told is not None and told < grace_period(self.pod, None, override=first.grace if first else None)
+        if (first is None and self.stage is Stage.SYNC) or (is_stopped and is_less and self.stage in ACTIVE):
+            self._verdict = replace(first or verdict, grace=told)
             self._interrupt()
             self._alarm.ring()
 
@@ -192,9 +198,8 @@ class PodWorker:
         self._alarm.ring()
 
     def _interrupt(self) -> None:
-        if self._guard is None or self._guard.expired():  # it may take long to end, as when it formats a disk
-            return
-        if self.stage in (Stage.SYNC, Stage.TERMINATING):
+        # A round that was interrupted already may take long to end, as when it formats a disk.
+        if self._guard is not None and not self._guard.expired() and self.stage in ACTIVE:
             self._guard.reschedule(asyncio.get_running_loop().time())
 
     # -- Rounds

@@ -208,6 +208,29 @@ async def test_a_pod_that_takes_long_to_end_is_hurried_when_the_node_needs_its_m
     await bench.until(lambda: path not in bench.api.objects)
 
 
+@pytest.mark.parametrize("first", [600, None])
+async def test_a_pod_that_the_node_is_ending_already_is_hurried_by_a_shorter_grace_period(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, first: int | None
+) -> None:
+    stop, given = bench.runtime.stop_container, []
+
+    async def slowly(container_id: str, timeout: int) -> None:
+        given.append(timeout)
+        await bench.clock.sleep(timeout)
+        await stop(container_id, timeout)
+
+    monkeypatch.setattr(bench.runtime, "stop_container", slowly)
+    path = bench.pod("a", terminationGracePeriodSeconds=3600)
+    await bench.until(lambda: bench.phase(path) == "Running")
+    (worker,) = bench.agent.fleet.workers.values()
+    for message, grace in (("first", first), ("again", first), ("at once", 5), ("later", 20)):
+        worker.end(PodFailure("Evicted", message, grace))
+        await settled()
+    assert given == [first or 3600, 5]
+    await bench.until(lambda: bench.phase(path) == "Failed")
+    assert bench.api.status(path)["message"] == "first"
+
+
 async def test_a_critical_pod_gets_the_place_of_a_less_important_one(bench: Bench) -> None:
     bench.agent.state.allocatable = {"pods": 2, "cpu": "1"}
     small, large = (

@@ -30,6 +30,7 @@ from kubelet.containers.resources import qos_class
 from kubelet.cri.client import RuntimeFailure
 from kubelet.cri.observe import observe_pod, with_lost
 from kubelet.devices.claims import ClaimError
+from kubelet.devices.health import FRESH
 from kubelet.devices.plugins import DeviceError
 from kubelet.events import NORMAL, WARNING, pod_reference
 from kubelet.observed import PodSeen, Waiting
@@ -352,7 +353,7 @@ class PodWorker:
         renew = self._parts.volumes.renew_at(self.pod.uid)
         self._alarm.set(max(renew, now + VOLUME_RETRY))  # it may have failed just now
         self._groundwork.is_stale |= renew <= now
-        self._alarm.set(now + RESYNC)
+        self._alarm.set(now + (FRESH if self.pod.spec.resourceClaims else RESYNC))  # their health may go stale
 
     def _tell(self, seen: PodSeen, terminal: bool = False) -> None:
         parts = self._parts

@@ -13,6 +13,7 @@ import httpx
 import pytest
 
 from apimachinery.errors import StatusError
+from kubelet.devices.health import FRESH
 from kubelet.images.credentials import DOCKER_CONFIG
 from kubelet.pod import from_object
 from kubelet.sync.publish import MAX_DELAY, StatusPublisher
@@ -98,3 +99,20 @@ async def test_a_driver_that_is_away_keeps_no_volume_of_another_driver_mounted(
     with pytest.raises(VolumeError, match="not found in the list of registered CSI drivers"):
         await bench.volumes.take_back("uid-1")
     assert list(bench.mounts.points) == [stays]
+
+
+async def test_a_pod_shows_soon_that_the_driver_of_its_devices_has_fallen_silent(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Nothing wakes the pod then, nor when the driver says again what it had said before."""
+    device = {"resourceID": "one", "health": "Healthy"}
+    claims = bench.agent.claims
+    monkeypatch.setattr(claims, "prepare", AsyncMock())
+    monkeypatch.setattr(claims, "health", lambda pod: {"a": [{"name": "claim:gpu", "resources": [dict(device)]}]})
+    path = bench.pod("a", resourceClaims=[{"name": "gpu", "resourceClaimName": "c"}])
+    await bench.until(lambda: bench.phase(path) == "Running")
+    for health in ("Unknown", "Healthy"):
+        device["health"] = health
+        bench.clock.advance(FRESH)
+        await settled()
+        assert bench.api.status(path)["containerStatuses"][0]["allocatedResourcesStatus"][0]["resources"] == [device]

@@ -88,19 +88,18 @@ class Storekeeper:
         used = {name for c in containers for name in (c.image_ref, c.image.image)}
         used.update(*(json.loads(c.annotations.get(VOLUME_IMAGES, "{}")).values() for c in containers))
         busy = {i.id for i in images if used & {i.id, *i.repo_tags, *i.repo_digests}}
-        known, self._images = self._images, {}
-        for image in images:
-            first, last = known.get(image.id, (now, 0.0))
-            self._images[image.id] = first, now if image.id in busy else last
+        known = {image.id: self._images.get(image.id, (now, 0.0)) for image in images}
+        # Only `times` is used below: another collection may replace the attribute meanwhile.
+        self._images = times = {key: (first, now if key in busy else last) for key, (first, last) in known.items()}
         places = [Path(one.fs_id.mountpoint) for one in await runtime.filesystem()]
         disk = await asyncio.to_thread(lambda: read_disk(other_disk(settings.root, places) or settings.root))
         taken, freed = disk.total - disk.free, 0
         wanted = taken - disk.total * low // 100 if taken * 100 >= high * disk.total else 0
-        for image in sorted(images, key=lambda one: self._images[one.id][::-1]):
+        for image in sorted(images, key=lambda one: times[one.id][::-1]):
             # Loaded into this node under a name without a registry, it could not be pulled again.
             only_here = any(name.startswith(LOCAL_IMAGES) for name in (*image.repo_tags, *image.repo_digests))
-            is_old = 0 < settings.image_maximum_gc_age < now - max(self._images[image.id])
-            is_new = now - self._images[image.id][0] < settings.minimum_image_ttl_duration
+            is_old = 0 < settings.image_maximum_gc_age < now - max(times[image.id])
+            is_new = now - times[image.id][0] < settings.minimum_image_ttl_duration
             is_due = is_old or (freed < wanted and not is_new)
             if is_due and not (image.id in busy or image.pinned or only_here):
                 log.info("removing image %s, which nothing uses", image.id)

@@ -276,3 +276,17 @@ async def test_a_disk_that_images_do_not_fill_is_reported(bench: Bench, monkeypa
     told = [text for _, reason, text in bench.events.seen if reason == "FreeDiskSpaceFailed"]
     start = "Insufficient free disk space on the node's image filesystem (90% of 10.0 GiB used). "
     assert [text.startswith(start) for text in told] == [True, True]
+
+
+async def test_two_collections_of_images_may_overlap(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The regular one, and that of a node whose disk is full."""
+    storekeeper, filesystem = Storekeeper(bench.agent), bench.runtime.filesystem
+
+    async def slowly() -> list[cri.FilesystemUsage]:
+        monkeypatch.undo()
+        bench.runtime.images.remove("a:1")
+        await storekeeper.tidy()
+        return await filesystem()
+
+    monkeypatch.setattr(bench.runtime, "filesystem", slowly)
+    await storekeeper.tidy()

@@ -145,10 +145,11 @@ class ContainerdEvents:
             await self._reconcile_container(record, tasks.get(record.id))
 
     async def _reconcile_container(self, record: ContainerRecord, task: pb.Process | None) -> None:
-        core = self._core
-        running = core.store.running(record.id)
+        running = self._core.store.running(record.id)
         if record.finished_at:
             running.exited.set()
+            if task is not None and not record.started_at:  # containerd went away while it started the process
+                await self._abandon(record)
             return
         if running.lock.locked():
             # A request of this process is starting or stopping it right now; its end may have been missed all the same.
@@ -156,20 +157,23 @@ class ContainerdEvents:
             return
         if task is not None and not record.started_at:
             # The earlier process died between creating the task and recording that it runs.
-            record.started_at, record.pid = core.now_ns(), task.pid
+            record.started_at, record.pid = self._core.now_ns(), task.pid
         if task is not None and task.status != pb.CREATED and running.io is None:
             await self._follow_output(record, running)
         if task is not None and task.status == pb.STOPPED:
             await self.container_exited(record.id, task.exit_status, task.exited_at)
         elif task is not None and task.status == pb.CREATED:
-            await self._containerd.kill(record.id, 9)
-            await self._delete_task(record.id)
-            record.started_at = record.pid = 0
+            await self._abandon(record)
         elif task is None and record.started_at:
             if self.connected.is_set():
                 background.spawn(self._wait_for_exit(record), f"end of {record.id[:12]}")
             else:
                 await self._lifecycle.lost(record)
+
+    async def _abandon(self, record: ContainerRecord) -> None:
+        await self._containers.signal(record.id, 9)
+        await self._delete_task(record.id)
+        record.started_at = record.pid = 0
 
     async def _look_again(self, record: ContainerRecord, running: Running) -> None:
         async with running.lock:

@@ -10,11 +10,12 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, call
 
 import pytest
 from google.protobuf.timestamp_pb2 import Timestamp
 
+from component_base.rpc import Code, RpcError
 from cri_shim import __main__
 from cri_shim.cgroups import CgroupReader, CgroupUsage
 from cri_shim.containerd import assembly
@@ -123,6 +124,20 @@ async def test_a_container_that_starts_while_others_are_looked_at_goes_on(listed
     for _ in range(5):
         await asyncio.sleep(0)
     assert (new.state, containerd.kill.called) == (cri.CONTAINER_RUNNING, False)
+
+
+async def test_a_process_whose_start_broke_off_with_containerd_is_ended_when_that_is_back() -> None:
+    """The kubelet was told that the start has failed: it starts another one, and would never stop this one."""
+    record = ContainerRecord(id="c", sandbox_id="s", config=b"")
+    core, containerd = events_of(record, ManualClock(1000.0))._core, AsyncMock()
+    core.store.live_sandboxes.add("s")
+    containerd.start.side_effect = containerd.signal.side_effect = RpcError(Code.UNAVAILABLE, "connection lost")
+    with pytest.raises(RpcError):
+        await Containers(core, containerd, containerd).start("c")
+    back = AsyncMock(**{"tasks.return_value": {"c": pb.Process(status=pb.RUNNING)}})
+    await ContainerdEvents(core, back, ContainerdContainers(core, back, back, back), back).reconcile()
+    assert back.method_calls[1:] == [call.kill("c", signal.SIGKILL), call.delete_task("c")]
+    assert record.reason == "StartError"
 
 
 async def test_at_the_shims_own_start_nobody_is_waited_for() -> None:
@@ -262,7 +277,7 @@ async def test_no_signal_meets_a_task_that_is_being_deleted() -> None:
     await asyncio.sleep(0.05)
     deleted.set()
     await asyncio.gather(stop, exited)
-    assert [call.args for call in backend.signal.call_args_list] == [("c", signal.SIGTERM)]
+    assert [one.args for one in backend.signal.call_args_list] == [("c", signal.SIGTERM)]
 
 
 async def test_a_start_that_fails_after_its_caller_has_left_is_recorded_and_not_logged(

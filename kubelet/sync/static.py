@@ -25,6 +25,7 @@ from kinds.podspec import defaults
 from kubeclient.failures import failures
 from kubelet.api import Api, pod_path
 from kubelet.pod import HASH_ANNOTATION, MIRROR_ANNOTATION, SOURCE_ANNOTATION, Pod, from_object
+from kubelet.sync.admit import pod_requests
 
 log = logging.getLogger(__name__)
 PERIOD = 20.0
@@ -129,12 +130,12 @@ class StaticPods:
                 continue
             try:
                 pod = static_pod(file.read_text(), str(file), self._node, self._clock.now())
-                from_object(pod)
-            except (ManifestError, OSError, UnicodeDecodeError, msgspec.ValidationError) as error:
+                pod_requests(from_object(pod))  # they are added to those of all other pods
+            except (ManifestError, OSError) as error:
                 log.error("static pod: %s", error)
                 continue
-            except (TypeError, AttributeError, KeyError) as error:  # defaulting fails for other structures than pods
-                log.error("static pod: %s has not the shape of a Pod: %r", file, error)
+            except (ValueError, TypeError, AttributeError, KeyError, msgspec.ValidationError) as error:
+                log.error("static pod: %s is no valid Pod: %s", file, error)
                 continue
             meta = pod["metadata"]
             # A copy, such as etcd.yaml.bak: upstream runs only the last one, here it is the first.

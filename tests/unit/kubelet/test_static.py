@@ -40,7 +40,16 @@ def test_what_is_no_pod_is_named(text: str) -> None:
         static_pod(text, "/m/bad.yaml", "node-1", 0.0)
 
 
-@pytest.mark.parametrize("end", ["spec:", "spec: {tolerations: }", "spec: {containers: [-]}"])
+@pytest.mark.parametrize(
+    "end",
+    [
+        "spec:",
+        "spec: {tolerations: }",
+        "spec: {containers: [-]}",
+        "spec: {containers: [{name: a, args: [2026-02-30]}]}",
+        "spec: {containers: [{name: a, resources: {limits: {memory: 1GB}}}]}",
+    ],
+)
 async def test_a_file_that_is_half_written_ends_nothing(tmp_path: Path, end: str) -> None:
     (tmp_path / "half.yaml").write_text(f"kind: Pod\nmetadata: {{name: a}}\n{end}")
     for name in ("web.yaml", "web.yaml.bak"):  # of a pod and its copy, only the first runs

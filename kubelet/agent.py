@@ -51,7 +51,8 @@ class Agent:
     ) -> None:
         self.settings, self.api, self.runtime = settings, api, runtime
         self.events, self.clock, self.machine = events, clock, machine
-        self.state = NodeState(ips=settings.node_ip)
+        labels = machine.labels(settings.hostname, settings.node_labels)  # static pods start before there is a Node
+        self.state = NodeState(ips=settings.node_ip, labels=labels)
         here = {"fieldSelector": f"spec.nodeName={settings.hostname}"}
         # When a pod is deleted by force, its last state tells how long its containers may take to end.
         self.pods = Informer(api, "/api/v1/pods", Pod, clock, here, last_words=True)

@@ -5,7 +5,7 @@ import platform
 import shutil
 import socket
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -27,6 +27,16 @@ class Machine:
     apparmor: bool = False
     #: Whether root here is somebody else on the host, as in a rootless container.
     in_user_namespace: bool = False
+
+    def labels(self, hostname: str, given: Mapping[str, str]) -> dict[str, str]:
+        return {
+            "beta.kubernetes.io/arch": self.architecture,
+            "beta.kubernetes.io/os": "linux",
+            "kubernetes.io/arch": self.architecture,
+            "kubernetes.io/hostname": hostname,
+            "kubernetes.io/os": "linux",
+            **given,
+        }
 
 
 _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686": "386"}

@@ -51,17 +51,6 @@ class NodeReport:
     extended: Mapping[str, str] = field(default_factory=dict)
 
 
-def labels(settings: KubeletSettings, machine: Machine) -> dict[str, str]:
-    return {
-        "beta.kubernetes.io/arch": machine.architecture,
-        "beta.kubernetes.io/os": "linux",
-        "kubernetes.io/arch": machine.architecture,
-        "kubernetes.io/hostname": settings.hostname,
-        "kubernetes.io/os": "linux",
-        **settings.node_labels,
-    }
-
-
 def new_node(report: NodeReport, now: float) -> Obj:
     settings = report.settings
     spec: Obj = {"unschedulable": settings.unschedulable, "providerID": settings.provider_id}
@@ -71,7 +60,7 @@ def new_node(report: NodeReport, now: float) -> Obj:
         "kind": "Node",
         "metadata": {
             "name": settings.hostname,
-            "labels": labels(settings, report.machine),
+            "labels": report.machine.labels(settings.hostname, settings.node_labels),
             "annotations": {"volumes.kubernetes.io/controller-managed-attach-detach": "true"},
         },
         "spec": {name: value for name, value in spec.items() if value},

@@ -230,3 +230,11 @@ async def test_pods_make_room_for_a_static_one_that_a_new_kubelet_started_before
     await bench.until(lambda: bench.phase(old) == "Failed")
     assert bench.api.status(old)["reason"] == "Preempting"
     housekeeping.cancel()
+
+
+async def test_a_static_pod_may_select_its_node_before_that_is_registered(bench: Bench) -> None:
+    """After a reboot, the apiserver may be such a pod itself."""
+    selector = "nodeSelector: {kubernetes.io/os: linux, kubernetes.io/hostname: node-1}, "
+    static = from_object(static_pod(MANIFEST.replace("containers", f"{selector}containers"), "/m", "node-1", 0.0))
+    bench.agent.fleet.on_change(static.uid, static)
+    await bench.until(lambda: "start a-0" in bench.runtime.calls, 5)

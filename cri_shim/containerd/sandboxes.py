@@ -122,10 +122,8 @@ class ContainerdSandboxes:
         mounts = await self._containerd.snapshot_mounts(record.id)
         mounts = await asyncio.to_thread(unsynced, mounts, self._core.traits)
         users = record.pod_config().linux.security_context.namespace_options.userns_options
-        own, folder = (
-            pins(self._core.settings, record.id, ("user",))["user"],
-            f"{self._core.settings.state}/layers/{record.id}",
-        )
+        own = pins(self._core.settings, record.id, ("user",))["user"]
+        folder = f"{self._core.settings.state}/layers/{record.id}"
         with layers_for(users, own, mounts, folder) as mapped:
             record.pid = await self._containerd.create_task(record.id, mapped)
         await self._containerd.start(record.id)

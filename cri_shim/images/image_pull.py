@@ -61,8 +61,7 @@ class ImagePuller:
             await self._pull(source, reference, lease, {LOADED_LABEL: str(loaded)})
 
     async def _pull(self, client: ImageSource, reference: Reference, lease: str, loaded: Mapping[str, str] = {}) -> str:
-        top = await client.manifest(reference.wanted)
-        manifest = top
+        manifest = top = await client.manifest(reference.wanted)
         index = top.document()
         if top.media_type in INDEX_TYPES or "manifests" in index:
             manifest = await client.manifest(choose_platform(index, self.architecture)["digest"])

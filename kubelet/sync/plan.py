@@ -139,10 +139,7 @@ def compute_pod_actions(
     draft = _Draft(pod, seen, sandbox, now, backoff, probed, restarted_at(pod, seen))
     draft.end_outdated()
     draft.plan_ephemeral()
-    if draft.plan_init():
-        is_over = draft.finished
-    else:
-        is_over = not draft.plan_containers()
+    is_over = draft.finished if draft.plan_init() else not draft.plan_containers()
     if is_over:
         return PodActions(kill_pod=True, sandbox_id=sandbox.id, sandbox_attempt=attempt)
     return PodActions(
@@ -251,11 +248,8 @@ class _Draft:
                 self.finished = True
             elif last.state == State.EXITED:
                 self._start_after_backoff(container, "init", last)
-            elif last.state == State.UNKNOWN:
-                self._kill_unknown(container, last)
-                self._start(container, "init", last)
-            elif last.state == State.CREATED:
-                self._start(container, "init", last)
+            elif last.state != State.RUNNING:
+                self._start_created_or_unknown(container, "init", last)
             return True
         return False
 
@@ -277,8 +271,7 @@ class _Draft:
         elif last.state == State.EXITED:
             self._start_after_backoff(container, "sidecar", last)
         else:
-            self._kill_unknown(container, last)
-            self._start(container, "sidecar", last)
+            self._start_created_or_unknown(container, "sidecar", last)
         return False
 
     def plan_containers(self) -> int:
@@ -296,9 +289,7 @@ class _Draft:
                 if should_restart(self.pod, container, last.exit_code):
                     self._start_after_backoff(container, "container", last)
             else:
-                if last.state == State.UNKNOWN:
-                    self._kill_unknown(container, last)
-                self._start(container, "container", last)
+                self._start_created_or_unknown(container, "container", last)
         return keep + len(self.starts) + len(self.waiting)
 
     def _plan_running(self, container: Container, last: ContainerSeen) -> int:
@@ -331,9 +322,11 @@ class _Draft:
             return f"Container {container.name} failed startup probe", "startup"
         return "", ""
 
-    def _kill_unknown(self, container: Container, last: ContainerSeen) -> None:
-        message = f"Container is in unknown state, try killing it before restart: {container.name}"
-        self.kills.append(Kill(last.id, container.name, message))
+    def _start_created_or_unknown(self, container: Container, kind: str, last: ContainerSeen) -> None:
+        if last.state == State.UNKNOWN:
+            message = f"Container is in unknown state, try killing it before restart: {container.name}"
+            self.kills.append(Kill(last.id, container.name, message))
+        self._start(container, kind, last)
 
     def _start(self, container: Container, kind: str, last: ContainerSeen | None) -> None:
         if last is not None and is_outdated(last, self.since) and restarts_all(container, last):

@@ -49,6 +49,7 @@ class DynamicResources:
         return "/" in resource and resource in self._state.resources
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
+        self._found, self._extended = ("", {}), {}
         resources = {one: amount for one, amount in pod.requests.items() if amount and self.is_provided(one)}
         if not pod.pod.spec.resourceClaims and not resources:
             return FilterResult()
@@ -76,7 +77,6 @@ class DynamicResources:
         left = cache(partial(free_counters, used=used))
         budget = environment.Budget(MAX_COST)
         made: dict[frozenset[str], ExtendedClaim] = {}
-        self._extended = {}
         for node, row in table.rows.items():
             sentence = ELSEWHERE if any(not _reaches(claim, table, node) for claim in claims) else ""
             asked = list(missing)

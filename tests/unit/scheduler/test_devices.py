@@ -377,6 +377,15 @@ async def test_a_class_stands_for_an_extended_resource(lab: Lab) -> None:
     assert await lab.pod("r", containers=one) == "a"
 
 
+async def test_a_waiting_pod_uses_the_device_plugin_that_has_replaced_a_class(lab: Lab) -> None:
+    lab.put(DEVICE_CLASSES, DeviceClass, "gpus", spec={"extendedResourceName": "x.dev/gpu"})
+    assert await lab.pod("p", containers=[{"name": "c", "resources": {"requests": {"x.dev/gpu": "3"}}}]) == ""
+    lab.put(DEVICE_CLASSES, DeviceClass, "gpus", spec={})
+    lab.world.service.on_node(make_node("a"), make_node("a", extended={"x.dev/gpu": "3"}))
+    await lab.world.settle(1.0)
+    assert (lab.world.cluster.bound, lab.world.cluster.devices) == ({"p": "a"}, {})
+
+
 async def test_a_pod_waits_for_devices_that_it_gets_for_an_extended_resource(lab: Lab) -> None:
     needs = {"bindingConditions": ["x.dev/attached"], "bindingFailureConditions": ["x.dev/broken"]}
     for node in "ab":

@@ -111,9 +111,7 @@ class PodInfo:
 
     def term_key(self, term: PodTerm) -> tuple[object, ...]:
         """Everything that determines which pods match a term of this pod."""
-        meta = self.pod.metadata
-        own = [meta.labels.get(key) for key in (*term.matchLabelKeys, *term.mismatchLabelKeys)]
-        return (meta.namespace, msgspec.json.encode(term), *own)
+        return self.pod.metadata.namespace, msgspec.json.encode(term)
 
     @cached_property
     def host_ports(self) -> frozenset[tuple[str, str, int]]:

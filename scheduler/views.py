@@ -62,11 +62,10 @@ class NodeAffinity(Struct, frozen=True):
 
 class PodTerm(Struct, frozen=True):
     topologyKey: str
+    #: The apiserver has added what `matchLabelKeys` and `mismatchLabelKeys` meant when the pod was created.
     labelSelector: LabelSelector | None = None
     namespaces: tuple[str, ...] = ()
     namespaceSelector: LabelSelector | None = None
-    matchLabelKeys: tuple[str, ...] = ()
-    mismatchLabelKeys: tuple[str, ...] = ()
 
 
 class WeightedPodTerm(Struct, frozen=True):

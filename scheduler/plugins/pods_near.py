@@ -29,11 +29,7 @@ def term_matches(term: PodTerm, owner: PodInfo, other: PodInfo, labels_of: Names
     named, selector = term.namespaces, term.namespaceSelector
     named = named or (() if selector else (owner.pod.metadata.namespace,))
     in_scope = namespace in named or (selector is not None and selector.matches(dict(labels_of(namespace))))
-    if not in_scope or not selectors.matches(term.labelSelector, other.pod.metadata.labels):
-        return False
-    own, theirs = owner.pod.metadata.labels, other.pod.metadata.labels
-    same = all(own.get(k) == theirs.get(k) for k in term.matchLabelKeys if k in own)
-    return same and all(own.get(k) != theirs.get(k) for k in term.mismatchLabelKeys if k in own)
+    return in_scope and selectors.matches(term.labelSelector, other.pod.metadata.labels)
 
 
 def by_domain(places: Ints, counts: Ints) -> Scores:

@@ -144,7 +144,8 @@ class SchedulerService:
             self.cache.nominated.pop(new.metadata.uid, None)
             has_changed = self.cache.set_pod(PodInfo(new))
             if old is None or not old.spec.nodeName:
-                self._moved(queue.POD_CAME)
+                # After a gap in the watch, an assumed pod may have ended already.
+                self._moved(queue.POD_GONE if new.is_terminal and has_changed else queue.POD_CAME)
             # What may help others: other requests after a resize, its end, new labels.
             elif (
                 has_changed

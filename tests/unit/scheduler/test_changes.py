@@ -2,6 +2,9 @@
 
 from typing import Any
 
+from msgspec.structs import replace
+
+from scheduler.views import PodStatus
 from tests.unit.scheduler.test_service import World, world
 from tests.unit.scheduler.worlds import make_pod
 
@@ -24,3 +27,15 @@ async def test_label_keys_of_a_term_mean_the_values_with_which_its_pod_was_creat
     world.service.on_pod(None, make_pod("p", labels={"track": "old"}))
     await world.settle()
     assert not world.cluster.bound
+
+
+async def test_a_pod_that_is_next_seen_when_it_has_ended_makes_room(world: World) -> None:
+    """As after a gap in the watch."""
+    world.add_nodes("a", cpu="1")
+    first = make_pod("first", cpu="1")
+    for pod in (first, make_pod("second", cpu="1")):
+        world.service.on_pod(None, pod)
+    await world.settle(1.0)
+    world.service.on_pod(first, replace(make_pod("first", cpu="1", node="a"), status=PodStatus(phase="Succeeded")))
+    await world.settle()
+    assert world.cluster.bound == {"first": "a", "second": "a"}

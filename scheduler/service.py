@@ -112,6 +112,7 @@ class SchedulerService:
         """Affinity terms can select pods by the labels of their namespace."""
         if (old.metadata.labels if old else {}) != (new.metadata.labels if new else {}):
             self.cache.tallies.forget()
+            self._moved(queue.POD_CAME)
 
     def on_node(self, old: Node | None, new: Node | None) -> None:
         if new is None:

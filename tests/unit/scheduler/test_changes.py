@@ -4,6 +4,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
+from kubeclient.views import Namespace
 from scheduler.views import PodStatus
 from tests.unit.scheduler.test_service import World, world
 from tests.unit.scheduler.worlds import make_pod
@@ -39,3 +40,15 @@ async def test_a_pod_that_is_next_seen_when_it_has_ended_makes_room(world: World
     world.service.on_pod(first, replace(make_pod("first", cpu="1", node="a"), status=PodStatus(phase="Succeeded")))
     await world.settle()
     assert world.cluster.bound == {"first": "a", "second": "a"}
+
+
+async def test_a_pod_goes_when_the_namespace_of_those_it_wants_gets_its_label(world: World) -> None:
+    world.add_nodes("a")
+    world.service.on_pod(None, make_pod("web", node="a", labels=WEB))
+    near = affinity("podAffinity", namespaceSelector={"matchLabels": {"team": "shop"}})
+    world.service.on_pod(None, make_pod("p", affinity=near))
+    await world.settle(1.0)
+    assert not world.cluster.bound
+    world.show("/api/v1/namespaces", Namespace, {"metadata": {"name": "default", "labels": {"team": "shop"}}})
+    await world.settle()
+    assert world.cluster.bound == {"p": "a"}

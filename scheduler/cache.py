@@ -8,9 +8,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+from scheduler.arrays import Ints
 from scheduler.columns import NodeTable
 from scheduler.pod_info import PodInfo
-from scheduler.tallies import Tallies
+from scheduler.tallies import Question, Tallies
 from scheduler.views import Node
 
 
@@ -31,6 +32,7 @@ class Cache:
     on_node: dict[str, dict[str, PodInfo]] = field(default_factory=dict)  # node name -> uid -> pod; also unknown nodes
     nominated: dict[str, Nomination] = field(default_factory=dict)  # by the uid of a pod that has no node yet
     tallies: Tallies = field(init=False)
+    _expected: list[Nomination] = field(default_factory=list)  # those that `nominated_counted` counts now
 
     def __post_init__(self) -> None:
         self.tallies = Tallies(self.table, self.placed.values)
@@ -73,15 +75,26 @@ class Cache:
     @contextmanager
     def nominated_counted(self, pod: PodInfo) -> Iterator[None]:
         """While `pod` is decided, counts other nominated pods of at least its priority on their nodes."""
-        others = (one.pod for uid, one in self.nominated.items() if uid != pod.uid and uid not in self.placed)
-        counted = [one.uid for one in others if one.priority >= pod.priority]
-        for uid in counted:
-            self._place(self.nominated[uid].node, self.nominated[uid].pod)
+        others = (one for uid, one in self.nominated.items() if uid != pod.uid and uid not in self.placed)
+        self._expected = [one for one in others if one.pod.priority >= pod.priority]
+        for one in self._expected:
+            self._place(one.node, one.pod)
         try:
             yield
         finally:
-            for uid in counted:
-                self.remove_pod(uid)
+            while self._expected:
+                self.remove_pod(self._expected.pop().pod.uid)
+
+    def counts(self, question: Question) -> list[Ints]:
+        """As `Tallies.ask`. If nominated pods match, then also without them: they may never come."""
+        counts, rows = self.tallies.ask(question), self.table.rows
+        expected = [rows[one.node] for one in self._expected if one.node in rows and question.matches(one.pod)]
+        if not expected:
+            return [counts]
+        certain = counts.copy()
+        for row in expected:
+            certain[row] -= 1
+        return [counts, certain]
 
     def forget(self, uid: str) -> None:
         """Removes an assumed pod; does nothing if the watch has confirmed it meanwhile."""

@@ -63,7 +63,7 @@ class InterPodAffinity:
         missing = self._unattracted(pod, table)
         against = np.zeros(table.size, dtype=np.bool_)
         for term in required(affinity, anti=True):
-            against |= in_domains(table.places(term.topologyKey), self._counts([term], pod)) > 0
+            against |= in_domains(table.places(term.topologyKey), self._counts([term], pod)[0]) > 0
         repelled = np.zeros(table.size, dtype=np.bool_)
         for wish in self.cache.tallies.wishes(required=True):
             if term_matches(wish.term, wish.owner, pod, self.labels_of):
@@ -80,27 +80,27 @@ class InterPodAffinity:
         missing = np.zeros(table.size, dtype=np.bool_)
         if not terms:
             return missing
-        counts = self._counts(terms, pod)
-        near = [in_domains(table.places(term.topologyKey), counts) for term in terms]
         # If a pod has affinity to its own group, the first one must be able to start anywhere.
         is_of_group = all(term_matches(term, pod, pod, self.labels_of) for term in terms)
-        alone = is_of_group and not any(found.any() for found in near)
-        for term, found in zip(terms, near, strict=True):
-            missing |= (table.places(term.topologyKey) if alone else found) == 0
+        for counts in self._counts(terms, pod):
+            near = [in_domains(table.places(term.topologyKey), counts) for term in terms]
+            alone = is_of_group and not any(found.any() for found in near)
+            for term, found in zip(terms, near, strict=True):
+                missing |= (table.places(term.topologyKey) if alone else found) == 0
         return missing
 
-    def _counts(self, terms: Sequence[PodTerm], pod: PodInfo) -> Ints:
+    def _counts(self, terms: Sequence[PodTerm], pod: PodInfo) -> list[Ints]:
         """By row: how many pods match all `terms` of `pod`. Upstream, too, wants one pod that matches all."""
         one = terms[0].labelSelector.matchLabels if terms[0].labelSelector is not None else {}
         key, labels_of = ("near", *map(pod.term_key, terms)), self.labels_of
         question = Question(key, one, lambda other: all(term_matches(term, pod, other, labels_of) for term in terms))
-        return self.cache.tallies.ask(question)
+        return self.cache.counts(question)
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         total: Scores | None = None
         for anti, sign in ((False, 1.0), (True, -1.0)):
             for weight, term in preferred(pod.pod.spec.affinity, anti):
-                near = sign * weight * in_domains(table.places(term.topologyKey), self._counts([term], pod))
+                near = sign * weight * in_domains(table.places(term.topologyKey), self._counts([term], pod)[0])
                 total = near if total is None else total + near
         if total is None and self.ignorePreferredTermsOfExistingPods:
             return None

@@ -71,14 +71,15 @@ class PodTopologySpread:
             places = table.places(constraint.topologyKey)
             eligible = _eligible(constraint, pod, table, labelled)
             selector = effective_selector(constraint, pod)
-            counts = in_domains(places, self._counts(selector, pod) * eligible)
-            fewest = float(counts[eligible].min(initial=np.inf)) if eligible.any() else 0.0
             least = constraint.minDomains
-            if least is not None and np.count_nonzero(np.bincount(places[eligible])[1:]) < least:
-                fewest = 0.0
+            too_few = least is not None and np.count_nonzero(np.bincount(places[eligible])[1:]) < least
             own = 1.0 if selectors.matches(selector, pod.pod.metadata.labels) else 0.0
-            uneven = counts + own - fewest > constraint.maxSkew
-            for reason, failed in ((UNLABELLED, places == 0), (UNEVEN, uneven)):
+            verdicts = [(UNLABELLED, places == 0)]
+            for by_row in self._counts(selector, pod):
+                counts = in_domains(places, by_row * eligible)
+                fewest = 0.0 if too_few or not eligible.any() else float(counts[eligible].min(initial=np.inf))
+                verdicts.append((UNEVEN, counts + own - fewest > constraint.maxSkew))
+            for reason, failed in verdicts:
                 if (fresh := failed & left).any():
                     reasons[reason] = reasons.get(reason, np.zeros(table.size, dtype=np.bool_)) | fresh
                     left &= ~fresh
@@ -109,7 +110,7 @@ class PodTopologySpread:
         """By domain: how much it would be used, and how many nodes of `among` it has. Only pods on `counted` nodes
         matter. `first` is the first domain that counts, since 0 stands for nodes without the label.
         """
-        places, counts = table.places(constraint.topologyKey), self._counts(effective_selector(constraint, pod), pod)
+        places, counts = table.places(constraint.topologyKey), self._counts(effective_selector(constraint, pod), pod)[0]
         if (eligible := _eligible(constraint, pod, table, counted)) is not table.live:
             counts = counts * eligible
         sums = by_domain(places, counts)
@@ -119,10 +120,10 @@ class PodTopologySpread:
         costs[0] = 0.0
         return costs, nodes
 
-    def _counts(self, selector: LabelSelector | None, pod: PodInfo) -> Ints:
+    def _counts(self, selector: LabelSelector | None, pod: PodInfo) -> list[Ints]:
         """By row: matching pods of the namespace that stay. An empty selector counts none (countPodsMatchSelector)."""
         if selector is None or selector.is_empty:
-            return np.zeros(self.cache.table.size, dtype=np.int64)
+            return [np.zeros(self.cache.table.size, dtype=np.int64)]
         namespace = pod.pod.metadata.namespace
 
         def matches(other: PodInfo) -> bool:
@@ -131,7 +132,7 @@ class PodTopologySpread:
             return stays and selectors.matches(selector, meta.labels)
 
         key = ("spread", namespace, msgspec.json.encode(selector))
-        return self.cache.tallies.ask(Question(key, selector.matchLabels, matches))
+        return self.cache.counts(Question(key, selector.matchLabels, matches))
 
 
 def _labelled(constraints: Sequence[SpreadConstraint], table: NodeTable) -> Mask:

@@ -2,12 +2,13 @@
 
 from typing import Any
 
+import pytest
 from msgspec.structs import replace
 
 from kubeclient.views import Namespace
 from scheduler.views import PodStatus
 from tests.unit.scheduler.test_service import World, world
-from tests.unit.scheduler.worlds import make_pod
+from tests.unit.scheduler.worlds import make_node, make_pod
 
 __all__ = ["world"]
 HOST = "kubernetes.io/hostname"
@@ -52,3 +53,28 @@ async def test_a_pod_goes_when_the_namespace_of_those_it_wants_gets_its_label(wo
     world.show("/api/v1/namespaces", Namespace, {"metadata": {"name": "default", "labels": {"team": "shop"}}})
     await world.settle()
     assert world.cluster.bound == {"p": "a"}
+
+
+SPREAD = {"maxSkew": 1, "topologyKey": HOST, "whenUnsatisfiable": "DoNotSchedule"}
+
+
+@pytest.mark.parametrize(
+    "rule",
+    [
+        {"affinity": affinity("podAffinity", topologyKey="zone", labelSelector={"matchLabels": {"role": "cache"}})},
+        {"topologySpreadConstraints": [{**SPREAD, "labelSelector": {"matchLabels": WEB}}]},
+    ],
+)
+async def test_no_pod_relies_on_a_nominated_one_that_may_never_come(world: World, rule: dict[str, Any]) -> None:
+    for name in "ab":
+        world.service.on_node(None, make_node(name, cpu="1", labels={"zone": "z"}))
+    world.service.on_pod(None, make_pod("running", node="a", labels=WEB))
+    world.service.on_pod(None, low := make_pod("low", cpu="1", node="b"))
+    high = make_pod("high", cpu="1", priority=100, labels={**WEB, "role": "cache"}, nodeSelector={HOST: "b"})
+    world.service.on_pod(None, high)
+    world.service.on_pod(None, make_pod("p", cpu="1", labels=WEB, **rule))
+    await world.settle(1.0)
+    assert (world.cluster.nominated, world.cluster.bound) == ({"high": "b"}, {})
+    world.service.on_pod(low, None)
+    await world.settle(10.0)
+    assert world.cluster.bound == {"high": "b", "p": "a"}

@@ -102,10 +102,7 @@ def _may_help(pod: PodInfo, table: NodeTable, profile: Profile) -> Mask:
         for reason, failed in plugin.filter(pod, table).reasons.items():
             if reason in (NOT_MATCHED, UNLABELLED):
                 mask &= ~failed
-    for resource, amount in pod.requests.items():
-        if amount:
-            mask &= table.column(table.allocatable, resource) >= amount
-    return mask
+    return mask if profile.fit is None else mask & profile.fit.large_enough(pod, table)
 
 
 def _on_node(

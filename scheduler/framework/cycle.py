@@ -113,8 +113,7 @@ class Alike:
     """
 
     def __init__(self, table: NodeTable, profile: Profile) -> None:
-        self._table = table
-        self._fit = next((plugin for plugin in profile.filters if isinstance(plugin, NodeResourcesFit)), None)
+        self._table, self._fit = table, profile.fit
         self._node_filters = [one for one in profile.filters if one not in (self._fit, *profile.domain_filters)]
         self._scores = [(p, w) for p, w in profile.scores if isinstance(p, NodeResourcesFit | BalancedAllocation)]
         self._known: OrderedDict[bytes, _Known] = OrderedDict()

@@ -90,6 +90,7 @@ class Profile:
         names = usual if choice.filters is None else choice.filters
         named = [NamedNodes()] if "NodeAffinity" in names else []
         self.filters: list[Filter] = [*named, *(known[name] for name in names if name in known)]
+        self.fit = next((plugin for plugin in self.filters if isinstance(plugin, NodeResourcesFit)), None)
         self.scores: Weighted = [(known[name], weight) for name, weight in choice.scores.items()]
         alone = NodeResourcesFit, BalancedAllocation, VolumeBinding, DynamicResources
         self.relative_scores = [(plugin, weight) for plugin, weight in self.scores if not isinstance(plugin, alone)]

@@ -72,6 +72,14 @@ class NodeResourcesFit:
                 reasons[f"Insufficient {resource}"] = short
         return FilterResult(reasons)
 
+    def large_enough(self, pod: PodInfo, table: NodeTable) -> Mask:
+        """The nodes that would have room if they were empty."""
+        mask = table.live
+        for resource, amount in self._requests(pod).items():
+            there = table.column(table.allocatable, resource)
+            mask = mask & ((there >= amount) | (there == 0) & self._is_provided(resource))
+        return mask
+
     def fits(self, pod: PodInfo, table: NodeTable, row: int) -> bool:
         if table.pod_count.item(row) + 1 > table.column(table.allocatable, "pods").item(row):
             return False

@@ -386,6 +386,14 @@ async def test_a_waiting_pod_uses_the_device_plugin_that_has_replaced_a_class(la
     assert (lab.world.cluster.bound, lab.world.cluster.devices) == ({"p": "a"}, {})
 
 
+async def test_a_pod_with_an_extended_resource_of_a_class_pushes_out_others(lab: Lab) -> None:
+    lab.put(DEVICE_CLASSES, DeviceClass, "gpus", spec={"extendedResourceName": "x.dev/gpu"})
+    for node, priority in (("a", 1), ("b", 2)):
+        lab.world.service.on_pod(None, make_pod(f"low-{node}", cpu="4", node=node, priority=priority))
+    await lab.pod("p", priority=100, containers=[{"name": "c", "resources": {"requests": {"cpu": 1, "x.dev/gpu": 1}}}])
+    assert lab.world.cluster.evicted == ["low-a"], lab.world.cluster.conditions
+
+
 async def test_a_pod_waits_for_devices_that_it_gets_for_an_extended_resource(lab: Lab) -> None:
     needs = {"bindingConditions": ["x.dev/attached"], "bindingFailureConditions": ["x.dev/broken"]}
     for node in "ab":

@@ -9,7 +9,7 @@ from kubeclient.views import LabelSelector
 from scheduler import preemption
 from scheduler.cache import Cache
 from scheduler.columns import NodeTable
-from scheduler.framework.profile import Profile
+from scheduler.framework.profile import Choice, Profile
 from scheduler.plugins import FilterResult
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -110,3 +110,14 @@ def test_on_one_node_the_protected_stay_first() -> None:
     assert victims(both, cpu="500m") == {"a1"}
     assert victims(both, budget("db", 0), cpu="500m") == {"a2"}
     assert victims(both, budget("db", 0)) == {"a1", "a2"}, "protection is a wish"
+
+
+def test_a_resource_that_is_left_to_an_extender_keeps_no_pod_from_preempting() -> None:
+    cache, storage = Cache(), MemoryStorage()
+    cache.set_node(make_node("a", cpu="1"))
+    cache.set_pod(PodInfo(placed("a", 1)))
+    choice = Choice(arguments={"NodeResourcesFit": {"ignoredResources": ["x.dev/licence"]}})
+    profile = Profile(cache, lambda namespace: {}, VolumeBinding(storage), storage, NoDevices(), choice=choice)
+    asked = [{"name": "c", "resources": {"requests": {"cpu": "1", "x.dev/licence": "1"}}}]
+    found, said = preemption.find(PodInfo(make_pod("new", priority=10, containers=asked)), cache, profile, lambda _: ())
+    assert [one.node for one in found] == ["a"], said

@@ -188,7 +188,8 @@ class Search:
         pool = {one.offer.id: one.offer for each in chosen for one in each if one.offer.pool is offer.pool}
         if device.allowMultipleAllocations and (offer.id in self.used.shares or offer.id in pool):
             return True  # its first user has taken them
-        needed = consumed_counters(one.device for one in {**pool, offer.id: offer}.values())
+        pool[offer.id] = offer
+        needed = consumed_counters(one.device for one in pool.values() if one.id not in self.used.shares)
         return all(needed.get(key, NONE) <= left for key, left in self.free_counters(offer.pool).items())
 
 

@@ -324,6 +324,20 @@ async def test_devices_share_counters(lab: Lab) -> None:
     assert await lab.pod("s", "rest") == "a"
 
 
+async def test_a_shared_device_takes_its_counters_once(lab: Lab) -> None:
+    pool = {"driver": "x.dev", "pool": {"name": "cards", "resourceSliceCount": 2}, "nodeName": "a"}
+    memory = {"name": "card", "counters": {"memory": {"value": "40Gi"}}}
+    lab.put(SLICES, ResourceSlice, "b", spec={**pool, "sharedCounters": [memory]})
+    half = {"consumesCounters": [{"counterSet": "card", "counters": {"memory": {"value": "20Gi"}}}]}
+    parts = [{"name": "shared", "allowMultipleAllocations": True, **half}, {"name": "own", **half}]
+    lab.put(SLICES, ResourceSlice, "a", spec={**pool, "devices": parts})
+    lab.claim("first")
+    assert await lab.pod("p", "first") == "a"
+    lab.claim("both", exactly("r", count=2))
+    assert await lab.pod("q", "both") == "a"
+    assert lab.world.cluster.devices == {"first": ["shared"], "both": ["shared", "own"]}
+
+
 async def test_claims_share_the_capacity_of_a_device(lab: Lab) -> None:
     steps = {"default": "1Gi", "validRange": {"min": "1Gi", "step": "2Gi"}}
     card = {"name": "card", "capacity": {"memory": {"value": "8Gi", "requestPolicy": steps}}}

@@ -42,12 +42,12 @@ class PodInfo:
     def shape(self) -> bytes | None:
         """Pods with the same shape pass and score alike on each node, except for rules about other pods.
 
-        None if more matters than the node: volumes, devices, host ports, a node of its own choice.
+        None if more matters than the node: volumes, devices, host ports.
         """
         spec = self.pod.spec
         if any("/" in resource for resource in self.requests):
             return None
-        if spec.nodeName or self.claims or spec.resourceClaims or self.host_ports:
+        if self.claims or spec.resourceClaims or self.host_ports:
             return None
         affinity = spec.affinity.nodeAffinity if spec.affinity is not None else None
         return msgspec.json.encode(

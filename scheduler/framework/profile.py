@@ -10,14 +10,7 @@ from kubeclient.views import LabelSelector
 from scheduler.cache import Cache
 from scheduler.plugins import Filter, Score
 from scheduler.plugins.dynamic_resources import DynamicResources
-from scheduler.plugins.node_choice import (
-    NamedNodes,
-    NodeAffinity,
-    NodeDeclaredFeatures,
-    NodeName,
-    NodePorts,
-    NodeUnschedulable,
-)
+from scheduler.plugins.node_choice import NamedNodes, NodeAffinity, NodeDeclaredFeatures, NodePorts, NodeUnschedulable
 from scheduler.plugins.node_fit import BalancedAllocation, ImageLocality, NodeResourcesFit
 from scheduler.plugins.pods_near import InterPodAffinity, NamespaceLabels
 from scheduler.plugins.taints import TaintToleration
@@ -77,7 +70,7 @@ class Profile:
         """`selector_of`: see PodTopologySpread."""
         self.preempts, self.arguments = choice.preempts, defaultdict(dict, choice.arguments)
         plugins: tuple[Any, ...] = (
-            *(NodeUnschedulable(), NodeName(), TaintToleration(), NodeAffinity(**self.arguments["NodeAffinity"])),
+            *(NodeUnschedulable(), TaintToleration(), NodeAffinity(**self.arguments["NodeAffinity"])),
             *(NodePorts(), NodeResourcesFit(devices.is_provided, **self.arguments["NodeResourcesFit"])),
             *(VolumeRestrictions(cache, storage), NodeVolumeLimits(cache, storage), volumes, VolumeZone(storage)),
             PodTopologySpread(cache, selector_of, **self.arguments["PodTopologySpread"]),

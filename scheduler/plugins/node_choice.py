@@ -1,4 +1,4 @@
-"""NodeName, NodeUnschedulable, NodeAffinity, NodePorts and NodeDeclaredFeatures: demands on a node itself."""
+"""NodeUnschedulable, NodeAffinity, NodePorts and NodeDeclaredFeatures: demands on a node itself."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -14,19 +14,6 @@ from scheduler.plugins import FilterResult, normalise
 from scheduler.pod_info import PodInfo
 
 UNSCHEDULABLE = Taint("node.kubernetes.io/unschedulable", "NoSchedule")
-
-
-class NodeName:
-    name = "NodeName"
-
-    def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        wanted = pod.pod.spec.nodeName
-        if not wanted:
-            return FilterResult()
-        other = table.live.copy()
-        if wanted in table.rows:
-            other[table.rows[wanted]] = False
-        return FilterResult({"node(s) didn't match the requested node name": other})
 
 
 class NodeUnschedulable:

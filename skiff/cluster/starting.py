@@ -49,6 +49,7 @@ async def bring_up(wanted: ClusterSettings, layout: Layout, clock: Clock, say: S
             await launch.replace_supervisor(layout, clock)
     else:
         check_ports(wanted, layout)
+        status.note(layout.held_back, {})  # as above
         launch.start_supervisor(layout)
     complete = _complete_worker if wanted.role == "worker" else _complete_master
     await complete(wanted, layout, clock, say, wait)

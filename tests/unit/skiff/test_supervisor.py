@@ -322,3 +322,17 @@ def test_ends_are_described() -> None:
 
 def test_a_reused_pid_is_not_ours() -> None:
     assert not status.is_running(os.getpid(), ["something", "else"])
+
+
+async def test_a_start_does_not_keep_the_command_lines_of_an_interrupted_command(
+    layout: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """`skiff upgrade` notes those of the earlier version, and `skiff down` leaves the folder."""
+    status.note(layout.held_back, {"etcd": ["/earlier/bin/python"]})
+    found, nothing = list[str](), AsyncMock(return_value=[])
+    monkeypatch.setattr(launch, "start_supervisor", lambda _: found.append(layout.held_back.read_text()))
+    monkeypatch.setattr(launch, "taken_ports", lambda _: None)
+    monkeypatch.setattr(starting, "prepare", nothing)
+    monkeypatch.setattr(starting, "_complete_master", nothing)
+    await starting.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, True)
+    assert found == ["{}"]

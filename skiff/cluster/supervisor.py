@@ -116,8 +116,7 @@ class Supervisor:
                 reason = await ended
             finally:
                 probing.cancel()
-                with contextlib.suppress(asyncio.CancelledError):
-                    await probing
+                await asyncio.wait([probing])  # unlike `await probing`, it tells our own cancellation from the probe's
             self._ready[process.name].clear()
             if reason.startswith("exited with code "):
                 with contextlib.suppress(OSError):

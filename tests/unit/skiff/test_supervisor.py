@@ -336,3 +336,20 @@ async def test_a_start_does_not_keep_the_command_lines_of_an_interrupted_command
     monkeypatch.setattr(starting, "_complete_master", nothing)
     await starting.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, True)
     assert found == ["{}"]
+
+
+async def test_a_stop_is_not_lost_while_a_service_ends_that_was_never_ready(layout: Layout) -> None:
+    class SlowToGiveUp:
+        async def is_ready(self, probe: Probe) -> bool:
+            try:
+                os.kill(state(layout, "server").pid, signal.SIGKILL)
+                return await asyncio.Event().wait()
+            finally:
+                running.stop()
+                for _ in range(10):  # its connection is closed
+                    await asyncio.sleep(0)
+
+    running = Supervisor([Process("server", SLEEP, Probe())], layout, SystemClock(), SlowToGiveUp())  # type: ignore[arg-type]
+    task = asyncio.ensure_future(running.run())
+    await until(lambda: task.done() or running.status.processes[0].restarts > 0)
+    assert task.done(), "the service is started again"

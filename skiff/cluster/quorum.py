@@ -5,7 +5,7 @@ would form a second cluster.
 """
 
 import asyncio
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from urllib.parse import urlsplit
 
 import msgspec
@@ -27,11 +27,15 @@ async def go_on_alone(wanted: ClusterSettings, layout: Layout, clock: Clock, say
     alone = msgspec.structs.replace(wanted, store_peers={}, store_members=())
     settings.save(layout.settings, alone)
     etcd = next(each for each in plan.processes(alone, layout) if each.name == "etcd")
-    await _restart_store(layout, clock, {"etcd": (*etcd.argv, "--force-new-cluster")})
+    status.note(layout.held_back, {"etcd": (*etcd.argv, "--force-new-cluster")})
+    try:
+        await launch.replace_supervisor(layout, clock)
+        await _await_leader(alone, layout, clock)
+    finally:  # With the flag, each later start of the store would throw out the masters that have joined since.
+        status.note(layout.held_back, {})
+        await launch.replace_supervisor(layout, clock)
     await _await_leader(alone, layout, clock)
     say("the store goes on with this master alone")
-    await _restart_store(layout, clock, {})
-    await _await_leader(alone, layout, clock)
 
 
 async def _check_others(wanted: ClusterSettings, layout: Layout) -> None:
@@ -42,11 +46,6 @@ async def _check_others(wanted: ClusterSettings, layout: Layout) -> None:
             f"the master at {there[0]} answers. Start as many as make a majority again; if they are lost, run `skiff "
             "delete` on those that still answer, which deletes their data, and then this again"
         )
-
-
-async def _restart_store(layout: Layout, clock: Clock, commands: dict[str, Sequence[str]]) -> None:
-    status.note(layout.held_back, commands)
-    await launch.replace_supervisor(layout, clock)
 
 
 async def _await_leader(wanted: ClusterSettings, layout: Layout, clock: Clock) -> None:

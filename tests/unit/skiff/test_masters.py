@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock
@@ -11,7 +12,7 @@ import pytest
 
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient, Member
-from skiff.cluster import certificates, encryption, masters, plan, shared_keys, store_members
+from skiff.cluster import certificates, encryption, launch, masters, plan, quorum, shared_keys, store_members
 from skiff.cluster.settings import ClusterSettings, Layout, Ports, SettingsError
 from skiff.cluster.shared_keys import SharedKeys
 from skiff_pb.etcd import rpc_pb2
@@ -127,3 +128,23 @@ async def test_masters_that_join_at_the_same_time_know_each_others_names(monkeyp
     second = msgspec.structs.replace(FIRST, node_name="m2", node_ip="10.0.0.2")
     joined = await store_members.enrol(second, Layout.of(Path("/s")), ("https://10.0.0.1:2379",), QuickClock())
     assert joined.store_peers == {"m1": "https://10.0.0.1:2380", "m3": "https://10.0.0.3:2380"}
+
+
+async def test_going_on_alone_does_not_leave_its_flag_behind_if_it_is_interrupted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """With it, each later start of the store would throw out the masters that have joined since."""
+    layout, forced = Layout.of(tmp_path), list[bool]()
+    layout.run.mkdir()
+
+    async def replace_supervisor(*_: object) -> None:
+        forced.append("--force-new-cluster" in layout.held_back.read_text())
+
+    store = AsyncMock(EtcdClient)
+    store.__aenter__.return_value, store.__aexit__.return_value = store, False
+    store.members.side_effect = asyncio.CancelledError
+    monkeypatch.setattr(store_members, "client", lambda *_: store)
+    monkeypatch.setattr(launch, "replace_supervisor", replace_supervisor)
+    with pytest.raises(asyncio.CancelledError):
+        await quorum.go_on_alone(FIRST, layout, QuickClock(), print)
+    assert forced == [True, False]

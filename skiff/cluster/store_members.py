@@ -98,7 +98,7 @@ async def _add(store: EtcdClient, own: str, clock: Clock) -> None:
 
 def _why(error: RpcError) -> str:
     if TOO_MANY in error.message:
-        return "another master has begun to join and does not get ready; `skiff status` on a master shows which"
+        return "another master has not finished joining; `skiff status` shows which, `skiff node remove` forgets it"
     if UNHEALTHY in error.message:
         return "too few of its members answer; `skiff status` on a master shows which"
     return error.message
@@ -172,8 +172,9 @@ async def is_silent(layout: Layout, client_urls: tuple[str, ...], seconds: float
 async def forget(settings: ClusterSettings, layout: Layout, name: str) -> bool:
     """Remove the member called `name`; False where there is none. Raises RpcError and StillThereError."""
     async with client(layout, known_urls(settings, layout)) as store:
-        lost = next((one for one in await store.members() if one.name == name), None)
-        if lost is None:
+        # One that has never started has no name, so its address stands for it.
+        known = {one.name or urlsplit(one.peer_urls[0]).hostname: one for one in await store.members()}
+        if (lost := known.get(name)) is None:
             return False
         if not await is_silent(layout, lost.client_urls, CALL_SECONDS):
             raise StillThereError

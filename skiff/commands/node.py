@@ -44,7 +44,7 @@ def node_alone(state_dir: Path, yes: bool) -> None:
 def node_remove(state_dir: Path, name: str) -> None:
     """Forget the host NAME, which is lost for good: its node, and on a master its member of the store.
 
-    A host that still runs leaves by `skiff delete` there.
+    A host that still runs leaves by `skiff delete` there. If a master was lost while it joined, NAME is its address.
     """
     layout, wanted = control_plane(state_dir)
     if name == wanted.node_name:

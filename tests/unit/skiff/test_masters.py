@@ -148,3 +148,16 @@ async def test_going_on_alone_does_not_leave_its_flag_behind_if_it_is_interrupte
     with pytest.raises(asyncio.CancelledError):
         await quorum.go_on_alone(FIRST, layout, QuickClock(), print)
     assert forced == [True, False]
+
+
+async def test_a_master_that_vanished_while_it_joined_is_removed_by_its_address(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Its member has never told its name, and no other master can join beside it."""
+    first = Member(1, "m1", ("https://10.0.0.1:2380",), ("https://10.0.0.1:2379",), False)
+    store = AsyncMock(EtcdClient)
+    store.__aenter__.return_value = store
+    store.members.return_value = [first, Member(3, "", ("https://10.0.0.3:2380",), (), True)]
+    monkeypatch.setattr(store_members, "client", lambda *_: store)
+    assert await store_members.forget(FIRST, Layout.of(Path("/s")), "10.0.0.3")
+    store.remove_member.assert_awaited_once_with(3)

@@ -11,6 +11,7 @@ from pathlib import Path
 import yaml
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from apimachinery import timestamps
 from component_base.clock import Clock
@@ -171,12 +172,14 @@ def ensure_pair(
 def _is_good(
     certificate: Path, key: Path, item: PlannedCertificate, authority: CertificateAuthority, clock: Clock
 ) -> bool:
-    if not certificate.exists() or not key.exists():
+    try:
+        pem, private = certificate.read_bytes(), load_pem_private_key(key.read_bytes(), None)
+    except (FileNotFoundError, ValueError):
         return False
-    pem = certificate.read_bytes()
     if not is_issued_by(pem, authority.certificate_pem) or not _is_timely(pem, clock):
         return False
-    return alternative_names(x509.load_pem_x509_certificate(pem)) >= {*item.dns, *item.ips}
+    found = x509.load_pem_x509_certificate(pem)  # an interrupted renewal may have written only the key
+    return found.public_key() == private.public_key() and alternative_names(found) >= {*item.dns, *item.ips}
 
 
 def _is_timely(pem: bytes, clock: Clock) -> bool:

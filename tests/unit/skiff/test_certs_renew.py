@@ -49,3 +49,12 @@ def test_services_get_the_new_certificates_although_the_apiserver_does_not_answe
             assert (theirs["current-context"], theirs["contexts"]) == ("work", chosen)
         finally:
             scheduler.kill()
+
+
+def test_a_renewal_that_ended_between_a_key_and_its_certificate_is_completed(tmp_path: Path) -> None:
+    layout = Layout.of(tmp_path)
+    certificates.ensure(WANTED, layout, SystemClock())
+    earlier = (layout.pki / "apiserver.crt").read_bytes()
+    certificates.ensure(WANTED, layout, SystemClock(), renew=True)
+    (layout.pki / "apiserver.crt").write_bytes(earlier)
+    assert certificates.ensure(WANTED, layout, SystemClock()) == ["apiserver"]

@@ -60,14 +60,12 @@ def remove(layout: Layout, yes: bool) -> None:
         asyncio.run(masters.forget_node(layout))
     with contextlib.suppress(settings.SettingsError, OSError):
         boot.uninstall(layout)
-    admin = None
     with contextlib.suppress(KubeConfigError):  # the file is removed next, whatever it contains
-        admin = user_kubeconfig.read(layout.admin_kubeconfig)
+        for path, existing in user_kubeconfig.with_context(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
+            user_kubeconfig.write(path, user_kubeconfig.remove_context(existing, user_kubeconfig.CONTEXT))
     teardown.remove_network()
     if left := host_files.remove(layout):
         stop(f"could not remove {', '.join(map(str, left))}: something is still mounted there")
-    for path, existing in user_kubeconfig.with_context(os.environ, admin):
-        user_kubeconfig.write(path, user_kubeconfig.remove_context(existing, user_kubeconfig.CONTEXT))
     progress.say("state, network and context are removed")
     if layout.state.exists() and any(layout.state.iterdir()):
         progress.say(f"other files in {layout.state} stay")

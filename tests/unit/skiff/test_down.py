@@ -5,14 +5,17 @@ from __future__ import annotations
 import ast
 import os
 import re
+import shutil
 from pathlib import Path
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from click.testing import CliRunner
 
 import skiff
+from component_base.clock import SystemClock
 from skiff.__main__ import root
-from skiff.cluster import host_files, settings
+from skiff.cluster import certificates, host_files, masters, settings, teardown, user_kubeconfig
 from skiff.cluster.settings import ClusterSettings, Layout
 from skiff.commands.down import belongings
 
@@ -55,6 +58,27 @@ def test_what_is_left_of_a_cluster_is_deleted_after_a_question(layout: Layout, m
     done = CliRunner().invoke(root, ["delete", f"--state-dir={layout.state}"], input="n\n")
     assert f"all files of skiff in {layout.state}" in done.output
     assert layout.shim.exists()
+
+
+def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
+    layout: Layout, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The first one removes the file by which the context is known as this cluster's."""
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(os, "chown", Mock())
+    monkeypatch.setattr(masters, "leave", AsyncMock(return_value=""))
+    for name in ("end_services", "end_containers", "remove_network"):
+        monkeypatch.setattr(teardown, name, Mock())
+    certificates.ensure(settings.of(layout), layout, SystemClock())
+    theirs = tmp_path / "config"
+    theirs.write_bytes(layout.admin_kubeconfig.read_bytes())
+    monkeypatch.setenv("KUBECONFIG", str(theirs))
+    remove, command = shutil.rmtree, ["delete", "--yes", f"--state-dir={layout.state}"]
+    with monkeypatch.context() as busy:
+        busy.setattr(shutil, "rmtree", lambda path, **_: None if path == layout.kubelet else remove(path))
+        assert "still mounted" in CliRunner().invoke(root, command).output
+    assert CliRunner().invoke(root, command).exit_code == 0
+    assert (user_kubeconfig.read(theirs) or {})["contexts"] == []
 
 
 def test_files_of_others_stay(layout: Layout) -> None:

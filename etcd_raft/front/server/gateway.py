@@ -4,7 +4,6 @@ The path of each rpc is the option `post` of its method in the .proto files. A s
 `{"result": …}`; a stream of requests is a body with several JSON objects.
 """
 
-import binascii
 import json
 from base64 import b64decode
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
@@ -215,6 +214,6 @@ def _is_base64(text: str) -> bool:
     plain = text.rstrip("=").replace("-", "+").replace("_", "/")
     try:
         b64decode(plain + "=" * (-len(plain) % 4), validate=True)
-    except binascii.Error:
+    except ValueError:
         return False
     return True

@@ -81,6 +81,7 @@ async def test_every_rpc_has_a_path_but_the_one_that_etcd_gives_none(store: Stor
         ("/v3/kv/range", '{"key":', 400, 3, "not JSON"),
         ("/v3/kv/range", "[]", 400, 3, "a message is an object"),
         ("/v3/kv/put", '{"key": "plain text"}', 400, 3, "invalid value for bytes field key"),
+        ("/v3/kv/put", '{"key": "caf\\u00e9"}', 400, 3, "invalid value for bytes field key"),
         ("/v3/kv/txn", '{"success": [{"request_put": {"key": "!"}}]}', 400, 3, "invalid value for bytes field key"),
         ("/v3/kv/range", '{"key": "Zm9v", "limit": "x"}', 400, 3, "limit"),
         ("/v3/lease/revoke", '{"ID": 77}', 404, 5, "etcdserver: requested lease not found"),

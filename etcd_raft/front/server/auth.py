@@ -60,7 +60,7 @@ class AuthService:
                 raise refused("authentication is not enabled")
             user, revision = accounts.users.get(request.name), accounts.revision
             # Takes the same time for unknown users, so that clients cannot find out which users exist.
-            hashed = user.password if user is not None and user.password else hash_password("", self._rng)
+            hashed = user.password if user is not None and user.password else "scrypt$$"
             is_right = await asyncio.to_thread(is_password, request.password, hashed)
             if user is None or not user.password or not is_right:
                 raise refused("authentication failed, invalid user ID or password")

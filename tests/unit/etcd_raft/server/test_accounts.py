@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
+import threading
 from collections.abc import AsyncIterator
 from typing import Any
 
@@ -269,3 +271,17 @@ def test_passwords_are_salted_hashes() -> None:
     assert is_password("secret", first)
     assert not is_password("Secret", first)
     assert not is_password("", "")
+
+
+async def test_an_unknown_user_costs_one_hash_and_does_not_hold_up_the_member(monkeypatch: pytest.MonkeyPatch) -> None:
+    member, threads, scrypt = Member(), list[threading.Thread](), hashlib.scrypt
+    await member.enable()
+
+    def noted(password: bytes, **options: Any) -> bytes:
+        threads.append(threading.current_thread())
+        return scrypt(password, **options)
+
+    monkeypatch.setattr(hashlib, "scrypt", noted)
+    with pytest.raises(EtcdError, match="authentication failed"):
+        await member.log_in("nobody")
+    assert [thread is threading.current_thread() for thread in threads] == [False]

@@ -41,9 +41,12 @@ class Upgrade:
     def __init__(self, planned: Sequence[Process], layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
         self._planned = {each.name: each.argv for each in sorted(planned, key=lambda each: each.name == LAST)}
         self._layout, self._clock, self._say = layout, clock, say
-        self._supervisor = status.command_line(launch.supervisor_pid(layout))
         current = status.read(layout.status)
         self._before: Commands = {p.name: tuple(p.argv) for p in current.processes} if current else {}
+        # After an interrupted upgrade the supervisor is of this version; the services that are left tell the other.
+        ours = [self._before.get(each.name, each.argv)[0] for each in planned if each.argv[0] == sys.executable]
+        earlier = next((python for python in ours if python != sys.executable), sys.executable)
+        self._supervisor = [earlier, *status.command_line(launch.supervisor_pid(layout))[1:]]
 
     @property
     def is_in_place(self) -> bool:
@@ -58,8 +61,10 @@ class Upgrade:
         waiting = dict(self._before)
         try:
             await self._supervise(waiting)
-            for name in self._planned:
-                if self._is_changed(name):
+            for name, command in self._planned.items():
+                # One of ours with the same command line has new code in the same place, or an interrupted upgrade has
+                # not seen it through. containerd comes from Debian, and stays.
+                if command != self._before.get(name) or command[0] == sys.executable:
                     waiting.pop(name, None)
                     await self._release(name, waiting)
                     await after(name)
@@ -73,13 +78,6 @@ class Upgrade:
             await self._go_back(waiting)
             raise RefusedError(self._supervisor[0]) from error
         status.note(self._layout.held_back, {})
-
-    def _is_changed(self, name: str) -> bool:
-        """An upgrade in place keeps the command lines of our services but changes their code. It does not change
-        containerd, which comes from Debian.
-        """
-        command = self._planned[name]
-        return command != self._before.get(name) or (self.is_in_place and command[0] == sys.executable)
 
     async def _supervise(self, waiting: Commands, command: Sequence[str] = (), seconds: float = 0.0) -> None:
         status.note(self._layout.held_back, waiting)

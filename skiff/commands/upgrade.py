@@ -38,7 +38,7 @@ def upgrade(state_dir: Path) -> None:
         subprocess.run([str(error), *again], cwd="/", stdout=subprocess.DEVNULL, check=False)
         stop("this version was not taken, for the reason above; the earlier one runs again")
     except KeyboardInterrupt:
-        stop("interrupted; run it again to change the services that are left", 130)
+        stop("interrupted; run it again to complete it", 130)
     progress.say("this host runs this version")
 
 

@@ -8,12 +8,13 @@ import os
 import sys
 from collections.abc import AsyncIterator
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
 
 from component_base.clock import SystemClock
 from skiff.cluster import launch, settings, status
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.upgrade import RefusedError, Upgrade
 from tests.unit.skiff import small_supervisor
 
@@ -98,3 +99,31 @@ async def test_all_go_back_if_one_does_not_get_ready(layout: Layout, monkeypatch
     assert versions(layout) == ["1", "1", "1"]
     assert running(layout)["cri_shim"] == shim, "an earlier one would not know the pods that a later one has made"
     assert os.getpid() != launch.supervisor_pid(layout) != 0
+
+
+async def interrupted(layout: Layout) -> None:
+    """An upgrade that ends after it has changed the store."""
+
+    async def after(_: str) -> None:
+        raise asyncio.CancelledError
+
+    plan(layout, "2")
+    with pytest.raises(asyncio.CancelledError):
+        await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
+
+
+async def test_a_repeated_upgrade_completes_the_service_at_which_it_was_interrupted(layout: Layout) -> None:
+    """After the apiserver, the roles are written that the later services need."""
+    await interrupted(layout)
+    after = AsyncMock()
+    await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
+    assert [call.args[0] for call in after.await_args_list] == ["store", "agent", "cri_shim"]
+
+
+async def test_a_repeated_upgrade_goes_back_to_the_earlier_version(layout: Layout) -> None:
+    """The supervisor that it finds is of the new version already."""
+    await interrupted(layout)
+    after = AsyncMock(side_effect=SettingsError("it fails"))
+    with pytest.raises(RefusedError) as refused:
+        await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
+    assert str(refused.value) == status.command_line(launch.supervisor_pid(layout))[0] == PYTHON["1"]

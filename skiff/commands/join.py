@@ -122,13 +122,15 @@ async def joined(layout: Layout, wish: JoinOptions, clock: Clock, progress: Prog
 def _again(existing: ClusterSettings, layout: Layout, wish: JoinOptions) -> ClusterSettings:
     """Joins a second time: the certificates exist, so only the arguments are checked again."""
     _, token, ca_hash = wish.invited
-    if wish.certificate_key and existing.role == "control-plane":
-        if not ca_hash or spki_hash((layout.pki / "ca.crt").read_bytes()) == ca_hash:
-            return existing
-    elif wish.certificate_key:
-        raise SettingsError(f"this host is a worker of {existing.server}; {PURGE} must come first to make it a master")
+    is_ours = not ca_hash or spki_hash((layout.pki / "ca.crt").read_bytes()) == ca_hash
     if existing.role != "worker":
+        if wish.certificate_key and is_ours:
+            return existing
         raise SettingsError(f"this host has a control plane of its own in {layout.state}; {PURGE} removes it")
+    if wish.certificate_key:
+        raise SettingsError(f"this host is a worker of {existing.server}; {PURGE} must come first to make it a master")
+    if not is_ours:
+        raise SettingsError(f"--ca-hash: this host belongs to another cluster; {PURGE} makes it leave")
     for flag, given, have in (
         ("--node-name", wish.node_name, existing.node_name),
         ("--node-ip", wish.node_ip, ",".join(existing.node_ips)),
@@ -148,10 +150,6 @@ async def _new_identity(
 ) -> ClusterSettings:
     """For a worker that was off, or slept, until its certificates ended. It stays the same node, with its volumes."""
     ca = await discover(invited, clock)
-    if ca.strip() != (layout.pki / "ca.crt").read_bytes().strip():
-        raise SettingsError(
-            f"--server: this host belongs to another cluster, {existing.server}; {PURGE} makes it leave"
-        )
     async with RestClient(KubeConfig(invited.server, ca, token=invited.token), "skiff", clock) as client:
         kubelet_ca = await worker_certificates.kubelet_authority(client, invited.server)
         agents = await worker_certificates.obtain_agents(client, existing.node_name, invited.server, ca, clock)

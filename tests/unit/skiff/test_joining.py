@@ -272,6 +272,7 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
     """Its services run, and have read the old one."""
     layout, clock = Layout.of(tmp_path), SystemClock()
     write_private(layout.kubeconfigs / "kubelet.conf", b"")
+    write_file(layout.pki / "ca.crt", authority.certificate_pem, 0o644)
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
     settings.save(layout.settings, worker)
     pem = layout.kubelet / "pki" / certificate_files.CLIENT
@@ -290,3 +291,17 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
     wish = join.JoinOptions((SERVER, TOKEN, invited(authority).ca_hash), None, None, "", True)
     assert await join.joined(layout, wish, clock, Progress(clock)) == worker
     assert not worker_certificates.identity_has_ended(layout, clock)
+
+
+async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_its_old_one(
+    tmp_path: Path, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    layout, clock = Layout.of(tmp_path), SystemClock()
+    write_private(layout.kubeconfigs / "kubelet.conf", b"")
+    write_file(layout.pki / "ca.crt", CertificateAuthority.create("old").certificate_pem, 0o644)
+    settings.save(layout.settings, ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER))
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    monkeypatch.setattr(host, "need_tools", lambda _: None)
+    wish = join.JoinOptions((SERVER, TOKEN, invited(authority).ca_hash), None, None, "", True)
+    with pytest.raises(SettingsError, match="--ca-hash: this host belongs to another cluster"):
+        await join.joined(layout, wish, clock, Progress(clock))

@@ -17,6 +17,7 @@ from apimachinery.conditions import is_true
 from apimachinery.gvk import version_rank
 from apimachinery.resources import STORAGE_ROOT, ResourceInfo, SubresourceInfo
 from apiserver.catalog import Catalog
+from apiserver.encryption.store import UNREADABLE
 from apiserver.extensions.conversion import Converter
 from apiserver.registry import versions
 from apiserver.storage import encoding
@@ -112,8 +113,9 @@ class CustomKinds:
     async def _values(self, made: Definition, name: str, values: Sequence[bytes]) -> list[bytes]:
         """Converts stored values to the cache's version; values of other versions go through the webhook."""
         version = made.versions[name]
-        stored = [orjson.loads(value) for value in values]
-        gone = {index: text for index, one in enumerate(stored) if (text := versions.lost(version, one))}
+        gone = {index: value for index, value in enumerate(values) if value.startswith(UNREADABLE)}
+        stored = [] if gone else [orjson.loads(value) for value in values]
+        gone |= {index: text for index, one in enumerate(stored) if (text := versions.lost(version, one))}
         if gone:
             rest = iter(await self._values(made, name, [v for index, v in enumerate(values) if index not in gone]))
             return [gone.get(index) or next(rest) for index in range(len(values))]

@@ -12,6 +12,7 @@ from apimachinery import Obj, errors
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.policies import store as policies
 from apiserver.catalog import Catalog
+from apiserver.encryption.store import UNREADABLE
 from apiserver.extensions.keeper import RETRY_SECONDS, Keeper
 from apiserver.extensions.kinds import DEFINITIONS, CustomKinds
 from apiserver.registry.deletion import CLEANUP
@@ -289,3 +290,14 @@ async def test_a_list_lacks_nothing_if_the_new_definition_is_found_when_everythi
     await server.feed._load()
     with pytest.raises(errors.StatusError, match="the definition has just changed"):
         await listing
+
+
+async def test_an_object_that_cannot_be_decrypted_fails_no_other_of_a_kind_with_a_webhook() -> None:
+    server = Server()
+    server.store.put(THINGS + "a", thing("a"))
+    server.store._write(f"{THINGS}b".encode(), UNREADABLE + b"no key")
+    server.store.put(DEFINITION, definition(conversion="Webhook"))
+    await server.feed.prepared(server.things())
+    cache = server.feed.cache(server.things())
+    assert cache.get("", "a") is not None
+    assert cache.unreadable == {"b": "no key"}

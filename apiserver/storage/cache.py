@@ -192,7 +192,7 @@ class ResourceCache:
         self._loaded_at = 0
         self._listeners: list[Listener] = []
         self._pending: list[tuple[str, bytes | None, int, int, float]] = []
-        self._read_again = False
+        self.is_read_again = False
         self.resets: list[Callable[[], None]] = []
         #: Results that readers have computed from the present state; cleared with each change.
         self.memo: dict[Hashable, Any] = {}
@@ -235,7 +235,7 @@ class ResourceCache:
 
     def begin_again(self) -> None:
         """The feed reads the collection once more: `load` will repeat the events that arrive until then."""
-        self._read_again = True
+        self.is_read_again = True
         self._pending.clear()
 
     def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, began: int = 0) -> None:
@@ -256,7 +256,7 @@ class ResourceCache:
         self._window_bytes = 0
         self.floor = self.revision = began or revision  # not that of the newest entry: a deletion may have followed
         self._loaded_at = revision
-        self.loaded, self._read_again = True, False
+        self.loaded, self.is_read_again = True, False
         for reset in list(self.resets):
             reset()
         if self._listeners:
@@ -279,7 +279,7 @@ class ResourceCache:
 
     def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
         """Applies one event of the store; `value` is None for a deletion."""
-        if self._read_again or not self.loaded:
+        if self.is_read_again or not self.loaded:
             self._pending.append((key, value, revision, lease, now))
         if revision <= self._loaded_at or not self.loaded:
             return

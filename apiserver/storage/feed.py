@@ -270,6 +270,7 @@ class Feed:
         try:
             revision = await self._read(cache.prefix, take, self.revision)
         except RpcError:
+            cache.is_read_again = False  # or it would keep all events for a `load` that may never come
             if not cache.loaded:  # the next request makes a new one
                 self._drop(cache)
             raise

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import AsyncIterator, Sequence
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import orjson
 import pytest
@@ -301,3 +302,17 @@ async def test_an_object_that_cannot_be_decrypted_fails_no_other_of_a_kind_with_
     cache = server.feed.cache(server.things())
     assert cache.get("", "a") is not None
     assert cache.unreadable == {"b": "no key"}
+
+
+async def test_changes_are_not_kept_for_a_second_reading_that_has_failed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No third one follows if the object that could not be decrypted is deleted meanwhile."""
+    server = Server()
+    server.store._write(f"{THINGS}a".encode(), UNREADABLE + b"no key")
+    server.store.put(DEFINITION, definition())
+    await turns()
+    monkeypatch.setattr(server.store, "range", AsyncMock(side_effect=RpcError(Code.UNAVAILABLE, "leader changed")))
+    server.feed.read_again()
+    await turns()
+    server.store.put(THINGS + "a", None)
+    server.store.put(THINGS + "b", thing("b"))
+    assert server.feed.cache(server.things())._pending == []

@@ -93,7 +93,7 @@ class TaintEvictionController(Evictor):
             if new is None:
                 if old is not None and old.metadata.key in self._due:
                     enqueue(old.metadata.key)
-            elif new.spec.nodeName and (old is None or old.spec != new.spec):
+            elif new.spec.nodeName and (old is None or old.spec != new.spec or old.metadata.uid != new.metadata.uid):
                 enqueue(new.metadata.key)
 
         self._nodes.add_handler(on_node)

@@ -327,6 +327,17 @@ def test_a_taint_that_goes_cancels_the_eviction() -> None:
     assert world.step("x/web").is_empty
 
 
+def test_a_pod_that_a_new_list_shows_in_the_place_of_an_evicted_one_goes_too() -> None:
+    world, asked = World(), list[str]()
+    world.controller = TaintEvictionController(world.caches.informers)
+    world.put(NODES, node(taints=[{"key": "mine", "effect": "NoExecute"}]))
+    world.put(PODS, pod("web"))
+    world.controller.watch(asked.append)
+    asked.clear()
+    world.put(PODS, pod("web", meta={"uid": "another"}))
+    assert asked == ["x/web"]
+
+
 # Pods without a node
 
 

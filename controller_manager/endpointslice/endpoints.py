@@ -88,8 +88,10 @@ class EndpointsController(Controller):
         body = {"apiVersion": "v1", "kind": "Endpoints", "metadata": meta, "subsets": content}
         if found is None:
             return Plan([[Create(f"/api/v1/namespaces/{service.metadata.namespace}/endpoints", body)]])
-        meta |= {"uid": found.metadata.uid, "resourceVersion": found.metadata.resourceVersion}
-        return Plan([[Replace(found.metadata.path(ENDPOINTS), body)]])
+        old = found.metadata
+        meta |= {"uid": old.uid, "resourceVersion": old.resourceVersion, "finalizers": old.finalizers}
+        meta["ownerReferences"] = msgspec.to_builtins(old.ownerReferences)
+        return Plan([[Replace(old.path(ENDPOINTS), body)]])
 
 
 def _of_pods(service: views.Service, pods: Iterable[views.Pod], family: str) -> Iterator[Offer]:

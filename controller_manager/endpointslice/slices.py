@@ -117,7 +117,7 @@ def body(
     meta |= {"annotations": notes, "ownerReferences": [owner.reference()]}
     if found is not None:
         old = found.metadata
-        meta |= {"name": old.name, "uid": old.uid, "resourceVersion": old.resourceVersion}
+        meta |= {"name": old.name, "uid": old.uid, "resourceVersion": old.resourceVersion, "finalizers": old.finalizers}
     listed = [{k: v for k, v in msgspec.to_builtins(port).items() if v is not None} for port in ports]
     content = {"addressType": family, "endpoints": msgspec.to_builtins(endpoints), "ports": listed}
     return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": meta, **content}

@@ -426,3 +426,16 @@ def test_a_kube_dns_with_pods_of_its_own_is_left_to_them() -> None:
     service = DNS_SERVICE
     caches.put(SERVICES, {**service, "spec": {**service["spec"], "selector": {"k8s-app": "kube-dns"}}})
     assert deletes(controller.reconcile("n1/kube-dns", NOW)) == ["kube-dns-n1"]
+
+
+def test_finalizers_and_owners_that_others_have_added_outlast_a_change_of_the_pods() -> None:
+    caches, controller, older = setting(pod("a"))
+    owners = [{"apiVersion": "v1", "kind": "ConfigMap", "name": "keeper", "uid": "uid-keeper"}]
+    for collection, each, more in ((ENDPOINTS, older, {"ownerReferences": owners}), (SLICES, controller, {})):
+        (made,) = creates(each.reconcile("x/web", NOW))
+        meta = {**made.body["metadata"], "name": "web", "finalizers": ["example.com/mine"], **more}
+        caches.put(collection, {**made.body, "metadata": meta})
+    caches.put(PODS, pod("b", ip="10.0.0.2"))
+    written = [one.body["metadata"] for each in (older, controller) for one in replaces(each.reconcile("x/web", NOW))]
+    assert [list(meta.get("finalizers", ())) for meta in written] == [["example.com/mine"]] * 2
+    assert list(written[0]["ownerReferences"]) == owners

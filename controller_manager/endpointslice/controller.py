@@ -13,7 +13,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from apimachinery import timestamps
+from apimachinery import Obj, timestamps
 from controller_manager.endpointslice import members as membership
 from controller_manager.endpointslice import slices, topology
 from controller_manager.endpointslice.slices import Group, Layout
@@ -21,7 +21,7 @@ from controller_manager.garbage_collector.graph import FOREGROUND
 from controller_manager.ownership import OwnerKind
 from controller_manager.views import Endpoint, EndpointSlice, Node, Pod, Service, by_node
 from kubeclient.informer import Informer, Informers
-from kubeclient.plan import NOTHING, Action, Announce, Event, Plan
+from kubeclient.plan import NOTHING, Announce, Event, Plan
 from kubeclient.runner import Controller
 from kubeclient.views import TRIGGER_TIME
 
@@ -89,25 +89,29 @@ class EndpointSliceController(Controller):
     def reconcile(self, key: str, now: float) -> Plan:
         service = self._services.get(key)
         if service is None or service.spec.type == "ExternalName" or not service.spec.selector:
+            self._balanced.discard(key)
             return NOTHING
         if FOREGROUND in service.metadata.finalizers:  # its slices are deleted first
             return NOTHING
         existing = self._existing(service)
-        wanted, events = self._wanted(service, existing)
+        wanted, lost = self._wanted(service, existing)
         layout = slices.lay_out(wanted, existing)
-        events += self._balance(service, layout, existing)
         labels, notes = slices.labels_for(service), {TRIGGER_TIME: timestamps.format(now)}
         owner = OwnerKind("v1", "Service", service.metadata)
         path = f"/apis/discovery.k8s.io/v1/namespaces/{service.metadata.namespace}/endpointslices"
-        why = f"failed to create EndpointSlice for Service {key}: {{error}}"
-        told = f"Error updating Endpoint Slices for Service {key}: {why}"
-        refused = Announce(owner.event_reference(), failed=("FailedToUpdateEndpointSlices", told))
+        about, reason = owner.event_reference(), "FailedToUpdateEndpointSlices"
+        start = f"Error updating Endpoint Slices for Service {key}"
+        why = lost[0] if len(lost) == 1 else f"[{', '.join(lost)}]"
+        events = [Event(about, "Warning", reason, f"{start}: {why}")] if lost else []
+        events += self._balance(service, about, layout, existing)
+        told = f"{start}: failed to create EndpointSlice for Service {key}: {{error}}"
+        refused = Announce(about, failed=(reason, told))
         now_is = labels, service.metadata.uid
         stale = [found for found in existing if (found.metadata.labels, slices.owner_of(found)) != now_is]
         batch = slices.writes(layout, stale, partial(slices.body, owner, labels, notes), path, refused)
         return Plan([batch, events])
 
-    def _balance(self, service: Service, layout: Layout, existing: Sequence[EndpointSlice]) -> list[Action]:
+    def _balance(self, service: Service, about: Obj, layout: Layout, existing: Sequence[EndpointSlice]) -> list[Event]:
         """Has `topology.py` add the hints, if the Service wants that. Returns what to report."""
         key, families = service.metadata.key, membership.families(service)
         told: list[tuple[str, str]] = []
@@ -125,7 +129,6 @@ class EndpointSliceController(Controller):
             elif key not in self._balanced:
                 told.append(("Enabled", f"Topology Aware Hints has been enabled, addressType: {family}"))
                 self._balanced.add(key)
-        about = OwnerKind("v1", "Service", service.metadata).event_reference()
         kinds = {"Enabled": "Normal", "Disabled": "Warning"}
         return [Event(about, kinds[how], f"TopologyAwareHints{how}", message) for how, message in told]
 
@@ -136,8 +139,8 @@ class EndpointSliceController(Controller):
 
     def _wanted(
         self, service: Service, existing: Sequence[EndpointSlice]
-    ) -> tuple[dict[Group, Sequence[Endpoint]], list[Action]]:
-        """The endpoints, and an event about pods that are left out."""
+    ) -> tuple[dict[Group, Sequence[Endpoint]], list[str]]:
+        """The endpoints, and why pods are left out."""
         wanted: dict[Group, list[Endpoint]] = {}
         lost: list[str] = []
         kept = None
@@ -158,9 +161,4 @@ class EndpointSliceController(Controller):
         for family in membership.families(service):
             if not any(group[0] == family for group in wanted):
                 wanted[(family, ())] = []
-        if not lost:
-            return dict(wanted), []
-        why = lost[0] if len(lost) == 1 else f"[{', '.join(lost)}]"
-        message = f"Error updating Endpoint Slices for Service {service.metadata.key}: {why}"
-        about_it = OwnerKind("v1", "Service", service.metadata).event_reference()
-        return dict(wanted), [Event(about_it, "Warning", "FailedToUpdateEndpointSlices", message)]
+        return dict(wanted), lost

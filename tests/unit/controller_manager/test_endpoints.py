@@ -214,6 +214,17 @@ def test_each_zone_gets_endpoints_for_its_share_of_the_cpus() -> None:
     assert world.events == [("TopologyAwareHintsDisabled", "Topology Aware Hints has been disabled, addressType: IPv4")]
 
 
+def test_a_service_is_not_warned_about_the_hints_of_a_deleted_one() -> None:
+    world = Zones(a="4", b="4")
+    world.pods_in("a", "b")
+    assert world.hints() == ["a", "b"]
+    world.drop(SERVICES, "web")
+    world.step("x/web")
+    world.events.clear()
+    world.put(SERVICES, service())
+    assert (world.hints(), world.events) == (["-", "-"], [])
+
+
 @pytest.mark.parametrize(
     ("cpus", "pods", "why"),
     [

@@ -103,6 +103,7 @@ class GatewayController(Controller):
     async def follow_kinds(self) -> None:
         """Runs for ever: begins and ends watches as kinds come and go."""
         while True:
+            self._is_new.clear()  # first: what comes during the request may be missing in its answer
             served = set(self.running)
             try:
                 served = {one["name"] for one in (await self._client.get(ROOT))["resources"]}
@@ -121,7 +122,6 @@ class GatewayController(Controller):
                     self._hear(self._late[name])
                 if name not in self.running:
                     self.running[name] = asyncio.ensure_future(self._late[name].run())
-            self._is_new.clear()
             # One that cannot be listed, as without its conversion webhook, must not block the others.
             waiting = [asyncio.ensure_future(self._late[name].synced.wait()) for name in wanted]
             _, late = await asyncio.wait(waiting, timeout=LOOK_SECONDS) if waiting else ((), ())

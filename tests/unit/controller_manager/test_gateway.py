@@ -14,14 +14,14 @@ from component_base.pki import CertificateAuthority
 from component_base.tasks import spawn
 from component_base.troubles import Troubles
 from controller_manager.gateway import addresses, statuses
-from controller_manager.gateway.controller import LOOK_SECONDS, MADE, GatewayController
+from controller_manager.gateway.controller import DEFINITIONS, LOOK_SECONDS, MADE, GatewayController
 from controller_manager.gateway.decision import Decision, ParentState, decide, document
 from controller_manager.gateway.kinds import ROOT, Gateway, Other, Route
 from controller_manager.gateway.listeners import intersect
 from controller_manager.gateway.references import References
 from controller_manager.gateway.rules import seconds
 from controller_manager.ingress.certificates import Pairs
-from controller_manager.views import ConfigMap, EndpointSlice, Secret, Service
+from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Secret, Service
 from kubeclient.agreements.routes import (
     HTTP_PORT,
     NAMESPACE,
@@ -411,3 +411,29 @@ async def test_nothing_is_withdrawn_before_gateways_and_their_classes_are_known(
         planned.append(len(controller.reconcile("gateways", NOW).apart))
     following.cancel()
     assert planned == [0, 1]
+
+
+async def test_kinds_that_are_defined_while_discovery_is_read_are_followed_at_once(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    api, clock = MemoryApi(), ManualClock()
+    informers, client = Informers(api.client(), clock), api.client()
+    controller = GatewayController(informers, client, clock, is_shared=True)
+    controller.watch(lambda key: None)
+    name, served = "gatewayclasses.gateway.networking.k8s.io", list[Any]()
+
+    async def discovery(path: str) -> Any:
+        answer = {"resources": list(served)}
+        if not served:
+            served.append({"name": "gatewayclasses"})
+            event = WatchEvent("ADDED", msgspec.json.encode({"metadata": {"name": name}}))
+            informers.of(DEFINITIONS, AnyObject, name).apply(event)
+        return answer
+
+    monkeypatch.setattr(client, "get", discovery)
+    following = spawn(controller.follow_kinds(), "follow")
+    for _ in range(200):
+        await asyncio.sleep(0)
+    for task in (following, *controller.running.values()):
+        task.cancel()
+    assert set(controller.running) == {"gatewayclasses"}

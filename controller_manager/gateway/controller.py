@@ -44,7 +44,8 @@ MORE: dict[str, type] = {"listenersets": Gateway, "referencegrants": Other, "bac
 MORE |= dict.fromkeys(ROUTES, Route)
 CONFIG_MAPS = "/api/v1/configmaps"
 PIECES = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
-#: An annotation of what is made for Gateways: a hash of what was written.
+#: An annotation of what is made for Gateways: a hash of what was written, then `labels:KEY` and `annotations:KEY` for
+#: each of these. Others add their own, which must stay.
 MADE = "skiff.dev/made-from"
 DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 #: How often to see whether the cluster has more of these kinds; the first one is heard of.
@@ -229,12 +230,15 @@ class GatewayController(Controller):
         }
         for collection, body in wanted:
             digest = hashlib.sha256(msgspec.json.encode(body)).hexdigest()
-            notes = {**body["metadata"].get("annotations", {}), MADE: digest}
-            body = {**body, "metadata": {**body["metadata"], "annotations": notes}}
+            given = {part: dict(body["metadata"].get(part, {})) for part in ("labels", "annotations")}
+            given["annotations"][MADE] = " ".join([digest, *(f"{part}:{key}" for part in given for key in given[part])])
+            body = {**body, "metadata": {**body["metadata"], **given}}
             found = present.pop((collection, body["metadata"]["name"]), None)
             if found is None:
                 yield [[Create(collection, body)]]
-            elif found.annotations[MADE] != digest:
+            elif found.annotations[MADE] != given["annotations"][MADE]:
+                for part, _, key in (word.partition(":") for word in found.annotations[MADE].split()[1:]):
+                    given.get(part, {}).setdefault(key, None)
                 yield [[Patch(f"{collection}/{found.name}", body, MERGE)]]
         for (collection, name), found in present.items():
             yield [[Delete(f"{collection}/{name}", found.uid)]]

@@ -21,6 +21,7 @@ from controller_manager.gateway.listeners import intersect
 from controller_manager.gateway.references import References
 from controller_manager.gateway.rules import seconds
 from controller_manager.ingress.certificates import Pairs
+from controller_manager.ingress.controller import SERVICES
 from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Secret, Service
 from kubeclient.agreements.routes import (
     HTTP_PORT,
@@ -36,8 +37,10 @@ from kubeclient.agreements.routes import (
     ValueMatch,
 )
 from kubeclient.informer import Informers
+from kubeclient.plan import Plan
 from kubeclient.rest import WatchEvent
 from tests.manual_clock import ManualClock
+from tests.unit.controller_manager.world import World, merge
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 AUTHORITY = CertificateAuthority.create("test")
@@ -437,3 +440,21 @@ async def test_kinds_that_are_defined_while_discovery_is_read_are_followed_at_on
     for task in (following, *controller.running.values()):
         task.cancel()
     assert set(controller.running) == {"gatewayclasses"}
+
+
+def test_labels_and_annotations_that_a_gateway_no_longer_gives_leave_its_service() -> None:
+    world = World()
+    controller = GatewayController(world.caches.informers, world.caches.api.client(), ManualClock(), is_shared=False)
+    name = addresses.name_of("x/front")
+
+    def shown(**infrastructure: Any) -> Any:
+        site = Site(infrastructure=infrastructure, addresses=[{"value": "192.0.2.1"}])
+        ((front,),) = addresses.fronts(site.decide().gateways.values(), {}, False).values()
+        world.carry_out(Plan(apart=list(controller._keep([(SERVICES, front.body())]))))
+        return world.objects["/api/v1/services", name]["metadata"]
+
+    shown(labels={"a": "1", "b": "1"}, annotations={"a": "1", "b": "1"})
+    theirs = {"metadata": {"labels": {"c": "1"}, "annotations": {"c": "1"}}}
+    world.put("/api/v1/services", merge(world.objects["/api/v1/services", name], theirs))
+    found = shown(labels={"a": "1"}, annotations={"b": "1"})
+    assert [found[part].keys() & set("abc") for part in ("labels", "annotations")] == [{"a", "c"}, {"b", "c"}]

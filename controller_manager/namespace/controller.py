@@ -9,9 +9,8 @@ import asyncio
 import json
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
-from apimachinery import timestamps
+from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
 from controller_manager.views import Namespace
 from kubeclient import discovery
@@ -20,7 +19,7 @@ from kubeclient.informer import METADATA_LIST, Informers
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Syncer
 
-FINALIZER = "kubernetes"
+NAMESPACES, FINALIZER = "/api/v1/namespaces", "kubernetes"
 AT_ONCE = 8
 #: So long after a deletion, another apiserver may still let somebody create an object in the namespace.
 HEARD_SECONDS = 5.0
@@ -50,38 +49,39 @@ class NamespaceController(Syncer):
     name = "namespace"
 
     def __init__(self, informers: Informers, client: RestClient) -> None:
-        self.followed = self._namespaces = informers.of("/api/v1/namespaces", Namespace)
+        self.followed = self._namespaces = informers.of(NAMESPACES, Namespace)
         self._client = client
         self._left: dict[str, list[Resource]] = {}
 
     async def sync(self, key: str, now: float) -> float | None:
         namespace = self._namespaces.get(key)
-        if namespace is None or namespace.metadata.deletionTimestamp is None:
+        if namespace is None or not namespace.metadata.deletionTimestamp or FINALIZER not in namespace.spec.finalizers:
             self._left.pop(key, None)
             return None
-        if FINALIZER not in namespace.spec.finalizers:
-            return None
-        left = self._left.pop(key, [])
-        remains = await self._empty_kinds(key, left)
-        if remains.is_clean:
-            remains = await self._empty(key)
         lasted = now - timestamps.parse_or(namespace.metadata.deletionTimestamp, now)
-        if remains.is_clean and lasted < HEARD_SECONDS:
-            known = await self._client.find("/api/v1/namespaces/default/endpoints/kubernetes") or {}
-            if sum(len(one.get("addresses") or ()) for one in known.get("subsets") or ()) > 1:
-                return HEARD_SECONDS - lasted  # and then everything is looked at once more
+        remains = await self._empty_kinds(key, self._left.pop(key, []))
         if remains.is_clean:
-            path = f"/api/v1/namespaces/{key}"
-            current = await self._client.get(path)
-            spec = current.setdefault("spec", {})
-            spec["finalizers"] = [f for f in spec.get("finalizers") or () if f != FINALIZER]
-            await self._client.replace(f"{path}/finalize", current)
-            return None
+            # The watch may be late: the name may belong to a new namespace by now.
+            current = await self._client.find(f"{NAMESPACES}/{key}")
+            if current is None or current["metadata"].get("uid", "") != namespace.metadata.uid:
+                return None
+            remains = await self._empty(key)
+            if remains.is_clean:
+                return await self._finalize(current, lasted)
         self._left[key] = remains.kinds
         await self._report(namespace, remains, now)
         # A group's server may be back at once or after days: with each attempt the time so far doubles.
         wait = lasted if remains.discovery else remains.longest_grace / 2 + 1
         return max(1.0, min(wait, 15.0))
+
+    async def _finalize(self, current: Obj, lasted: float) -> float | None:
+        if lasted < HEARD_SECONDS:
+            known = await self._client.find(f"{NAMESPACES}/default/endpoints/kubernetes") or {}
+            if sum(len(one.get("addresses") or ()) for one in known.get("subsets") or ()) > 1:
+                return HEARD_SECONDS - lasted  # and then everything is looked at once more
+        spec = {"finalizers": [f for f in (current.get("spec") or {}).get("finalizers") or () if f != FINALIZER]}
+        await self._client.replace(f"{NAMESPACES}/{current['metadata']['name']}/finalize", {**current, "spec": spec})
+        return None
 
     async def _empty(self, key: str) -> Remains:
         """A namespace stays while a group's own server is down, which may have objects in it."""
@@ -138,11 +138,11 @@ class NamespaceController(Syncer):
                 for finalizer in meta.get("finalizers") or ():
                     remains.finalizers[finalizer] = remains.finalizers.get(finalizer, 0) + 1
 
-    async def _list(self, key: str, resource: Resource) -> list[dict[str, Any]]:
+    async def _list(self, key: str, resource: Resource) -> list[Obj]:
         answer = json.loads(await self._client.get_bytes(resource.path(key), accept=METADATA_LIST))
         return answer.get("items") or []
 
-    async def _delete(self, key: str, resource: Resource, items: list[dict[str, Any]]) -> None:
+    async def _delete(self, key: str, resource: Resource, items: list[Obj]) -> None:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
         if "deletecollection" in resource.verbs:
             await self._client.delete(resource.path(key), options)
@@ -159,8 +159,9 @@ class NamespaceController(Syncer):
             return
         for condition in wanted:
             condition["lastTransitionTime"] = timestamps.format(now)
-        path = f"/api/v1/namespaces/{namespace.metadata.name}/status"
-        await self._client.patch(path, {"status": {"conditions": wanted}}, MERGE)
+        await self._client.patch(
+            f"{NAMESPACES}/{namespace.metadata.name}/status", {"status": {"conditions": wanted}}, MERGE
+        )
 
 
 #: For each condition of a deletion: reason and message if all is well, and those of a problem, which follows then.
@@ -188,7 +189,7 @@ TOLD = {
 }
 
 
-def conditions_of(remains: Remains, is_late: bool = True) -> list[dict[str, Any]]:
+def conditions_of(remains: Remains, is_late: bool = True) -> list[Obj]:
     failures = sorted(remains.failures + (remains.held_by_nobody if is_late else []))
     failed = f"{len(failures)} remaining: {', '.join(failures)}" if failures else ""
     content = ", ".join(f"{name} has {n} resource instances" for name, n in sorted(remains.counts.items()))

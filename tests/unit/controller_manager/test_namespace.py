@@ -32,6 +32,7 @@ class Server(httpx.AsyncBaseTransport):
         self.finalized: dict[str, Any] = {}
         self.reported: dict[str, Any] = {}
         self.apiservers = 1
+        self.stored: dict[str, Any] = {"metadata": {"name": "x"}, "spec": {"finalizers": ["kubernetes", "mine"]}}
 
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         path = request.url.path
@@ -57,7 +58,7 @@ class Server(httpx.AsyncBaseTransport):
         elif parts[-1] == "status":
             self.reported = json.loads(request.content)["status"]
         elif len(parts) == 5:
-            return httpx.Response(200, json={"metadata": {"name": "x"}, "spec": {"finalizers": ["kubernetes", "mine"]}})
+            return httpx.Response(200, json=self.stored)
         elif request.method == "DELETE":
             self._delete(parts[5], parts[6] if len(parts) > 6 else None)
         else:
@@ -159,6 +160,13 @@ async def test_only_what_was_left_is_looked_at_again_until_it_is_gone() -> None:
     assert await emptying.sync("x", NOW) is None
     assert not any(server.objects.values())
     assert server.finalized
+
+
+async def test_a_new_namespace_is_not_emptied_while_the_watch_still_shows_the_deleted_one() -> None:
+    server = Server(configmaps=[named("c")])
+    server.stored["metadata"]["uid"] = "another"
+    assert await controller(server).sync("x", NOW) is None
+    assert (server.objects, server.finalized) == ({"configmaps": [named("c")]}, {})
 
 
 async def test_a_namespace_that_is_not_being_deleted_is_left_alone() -> None:

@@ -67,6 +67,8 @@ class NamespaceController(Syncer):
                 return None
             remains = await self._empty(key)
             if remains.is_clean:
+                if namespace.spec.finalizers != [FINALIZER] or namespace.metadata.finalizers:
+                    current = await self._report(namespace, remains, now) or current  # people will ask why it stays
                 return await self._finalize(current, lasted)
         self._left[key] = remains.kinds
         await self._report(namespace, remains, now)
@@ -151,17 +153,16 @@ class NamespaceController(Syncer):
             with tolerate(404):
                 await self._client.delete(resource.path(key, item["metadata"]["name"]), options)
 
-    async def _report(self, namespace: Namespace, remains: Remains, now: float) -> None:
+    async def _report(self, namespace: Namespace, remains: Remains, now: float) -> Obj | None:
+        """Returns the namespace if it was written."""
         deleted = timestamps.parse_or(namespace.metadata.deletionTimestamp, now)
         wanted = conditions_of(remains, is_late=now >= deleted + remains.longest_grace)
         shown = {c.type: (c.status, c.reason, c.message) for c in namespace.status.conditions}
         if all(shown.get(c["type"]) == (c["status"], c["reason"], c["message"]) for c in wanted):
-            return
-        for condition in wanted:
-            condition["lastTransitionTime"] = timestamps.format(now)
-        await self._client.patch(
-            f"{NAMESPACES}/{namespace.metadata.name}/status", {"status": {"conditions": wanted}}, MERGE
-        )
+            return None
+        status = {"conditions": [{**one, "lastTransitionTime": timestamps.format(now)} for one in wanted]}
+        body = {"metadata": {"uid": namespace.metadata.uid}, "status": status}
+        return await self._client.patch(f"{NAMESPACES}/{namespace.metadata.name}/status", body, MERGE)
 
 
 #: For each condition of a deletion: reason and message if all is well, and those of a problem, which follows then.

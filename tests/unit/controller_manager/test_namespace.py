@@ -75,7 +75,10 @@ def controller(server: Server, deleting: bool = True) -> NamespaceController:
     client = RestClient(KubeConfig("http://memory"), transport=server)
     informers = Informers(client, ManualClock())
     meta = {"name": "x", **({"deletionTimestamp": "2027-01-01T00:00:00Z"} if deleting else {})}
-    body = {"metadata": meta, "spec": {"finalizers": ["kubernetes"]}}
+    body = {
+        "metadata": {**meta, "finalizers": server.stored["metadata"].get("finalizers", [])},
+        "spec": server.stored["spec"],
+    }
     informers.of("/api/v1/namespaces", Namespace).apply(WatchEvent("ADDED", json.dumps(body).encode()))
     return NamespaceController(informers, client)
 
@@ -160,6 +163,23 @@ async def test_only_what_was_left_is_looked_at_again_until_it_is_gone() -> None:
     assert await emptying.sync("x", NOW) is None
     assert not any(server.objects.values())
     assert server.finalized
+
+
+@pytest.mark.parametrize(("of_spec", "of_metadata"), [(["mine"], []), ([], ["a/b"]), ([], [])])
+async def test_an_empty_namespace_that_others_hold_says_that_nothing_remains(
+    of_spec: list[str], of_metadata: list[str]
+) -> None:
+    server = Server(pods=[named("p")])
+    server.stored = {**named("x", finalizers=of_metadata), "spec": {"finalizers": ["kubernetes", *of_spec]}}
+    server.sticky = {"pods"}
+    emptying = controller(server)
+    await emptying.sync("x", NOW)
+    server.objects, server.reported = {}, {}
+    assert await emptying.sync("x", NOW) is None
+    assert server.finalized["spec"]["finalizers"] == of_spec
+    assert [one["status"] for one in server.reported.get("conditions", ())] == ["False"] * 5 * len(
+        of_spec + of_metadata
+    )
 
 
 async def test_a_new_namespace_is_not_emptied_while_the_watch_still_shows_the_deleted_one() -> None:

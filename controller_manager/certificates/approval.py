@@ -15,6 +15,7 @@ from controller_manager.views import CertificateSigningRequest, Endpoints, Node,
 from kubeclient.informer import Informers
 from kubeclient.rest import RestClient
 from kubeclient.runner import Syncer
+from kubeclient.views import Meta
 
 log = logging.getLogger(__name__)
 
@@ -55,8 +56,10 @@ def questions(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
     return found
 
 
-async def add_condition(client: RestClient, path: str, subresource: str, said: Obj, now: float) -> None:
-    current = await client.get(path)
+async def add_condition(client: RestClient, judged: Meta, subresource: str, said: Obj, now: float) -> None:
+    """Is refused if the request has changed since it was judged: it may be another one of the same name."""
+    current = await client.get(path := judged.path(COLLECTION))
+    current["metadata"]["resourceVersion"] = judged.resourceVersion
     condition = {**said, "status": "True", "lastUpdateTime": timestamps.format(now)}
     current.setdefault("status", {}).setdefault("conditions", []).append(condition)
     await client.replace(f"{path}/{subresource}", current)
@@ -96,7 +99,7 @@ class ApprovalController(Syncer):
             answer = await self._client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
             if (answer.get("status") or {}).get("allowed"):
                 said = {"type": "Approved", "reason": "AutoApproved", "message": message}
-                await add_condition(self._client, f"{COLLECTION}/{key}", "approval", said, now)
+                await add_condition(self._client, csr.metadata, "approval", said, now)
                 return None
         return None
 

@@ -74,11 +74,11 @@ class SigningController(Syncer):
         problem = INVALID if subject is None else refusal(csr, subject)
         if subject is None or problem:
             said = {"type": "Failed", "reason": "SignerValidationFailure", "message": problem}
-            await add_condition(self._client, f"{COLLECTION}/{key}", "status", said, now)
+            await add_condition(self._client, csr.metadata, "status", said, now)
             return None
-        certificate = self._sign(csr, subject)
-        status = {"certificate": base64.b64encode(certificate).decode()}
-        await self._client.patch(f"{COLLECTION}/{key}/status", {"status": status}, MERGE)
+        status = {"certificate": base64.b64encode(self._sign(csr, subject)).decode()}
+        body = {"metadata": {"resourceVersion": csr.metadata.resourceVersion}, "status": status}
+        await self._client.patch(f"{COLLECTION}/{key}/status", body, MERGE)
         return None
 
     def _sign(self, csr: CertificateSigningRequest, subject: Subject) -> bytes:

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519
 from cryptography.x509.oid import NameOID
 
+from apimachinery.errors import StatusError
 from component_base.pki import CertificateAuthority, subject_name
 from controller_manager import catalog, options
 from controller_manager.certificates import approval
@@ -289,3 +290,27 @@ def test_keys_of_a_kind_that_clients_can_use_are_certified_and_others_refused() 
     pem = CertificateAuthority.create("ca").sign(key.public_key(), subject_name(subject.name))
     assert x509.load_pem_x509_certificate(pem).public_key() == key.public_key()
     assert subject_of(request_with(ed448.Ed448PrivateKey.generate())) is None
+
+
+@pytest.mark.parametrize("is_approved", [False, True])
+async def test_a_decision_is_not_written_into_a_later_request_of_the_same_name(is_approved: bool) -> None:
+    api, informers, path = MemoryApi(), Caches().informers, f"{approval.COLLECTION}/c"
+    status = {"conditions": [{"type": "Approved", "status": "True"}] * is_approved}
+    judged = api.put(path, msgspec.to_builtins(csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT, status=status)))
+    api.remove(path)
+    api.put(path, msgspec.to_builtins(csr(request("ann"), approval.CLIENT_SIGNER, CLIENT)))
+
+    async def answer(asked: httpx.Request) -> httpx.Response:
+        if asked.method == "POST":
+            return httpx.Response(201, json={"status": {"allowed": True}})
+        asked.url = asked.url.copy_with(path=path)  # the subresources
+        return await api.handle_async_request(asked)
+
+    client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(answer))
+    signing = SigningController(
+        informers, client, {approval.KUBELET_CLIENT_SIGNER: CertificateAuthority.create("ca")}, 3600
+    )
+    controller = signing if is_approved else ApprovalController(informers, client)
+    informers.of(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", msgspec.json.encode(judged)))
+    with pytest.raises(StatusError, match="has been modified"):
+        await controller.sync("c", 0.0)

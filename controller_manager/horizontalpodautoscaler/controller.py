@@ -94,6 +94,7 @@ class HorizontalPodAutoscalerController(Syncer):
         self._settings = settings
         self._kinds = Kinds(client)
         self._sources = Sources(client, self._kinds)
+        self._uids: dict[str, str] = {}
         self._histories: dict[str, History] = {}
         #: The selectors of the targets, by autoscaler.
         self._selectors: dict[str, Selector] = {}
@@ -105,11 +106,12 @@ class HorizontalPodAutoscalerController(Syncer):
 
     async def sync(self, key: str, now: float) -> float | None:
         found = self._autoscalers.get(key)
+        if found is None or found.metadata.uid != self._uids.get(key):  # it may have the name of a deleted one
+            for kept in (self._histories, self._selectors, self._wrote, self._uids):
+                kept.pop(key, None)
         if found is None:
-            self._histories.pop(key, None)
-            self._selectors.pop(key, None)
-            self._wrote.pop(key, None)
             return None
+        self._uids[key] = found.metadata.uid
         if self._autoscalers.revision < self._wrote.get(key, 0):
             return 1.0  # the status that is known here is old, and may hide that the target was scaled to zero
         status = found.status
@@ -122,10 +124,10 @@ class HorizontalPodAutoscalerController(Syncer):
         except GaveUp as reason:
             log.debug("%s: %s", key, reason)
         if this.status() != shown:
-            meta = this.found.metadata
+            path = f"{found.metadata.path(COLLECTION)}/status"
             try:
-                answer = await self._client.patch(f"{meta.path(COLLECTION)}/status", {"status": this.status()}, MERGE)
-                self._wrote[meta.key] = int(answer["metadata"]["resourceVersion"])
+                answer = await self._client.patch(path, {"status": this.status()}, MERGE)
+                self._wrote[key] = int(answer["metadata"]["resourceVersion"])
             except StatusError as error:
                 if error.reason != "NotFound":
                     this.tell("FailedUpdateStatus", str(error))

@@ -29,7 +29,7 @@ from kubeclient.informer import Informers
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
 from tests.manual_clock import ManualClock
-from tests.unit.controller_manager.autoscaler_cases import CASES, NAMESPACE, Case, named, objects, served
+from tests.unit.controller_manager.autoscaler_cases import CASES, NAMESPACE, Case, Pod, cpu, named, objects, served
 
 NOW = 1_800_000_000.0
 FACTS: dict[str, Any] = yaml.safe_load((Path(__file__).parent / "autoscaler_facts.yaml").read_text())
@@ -181,6 +181,18 @@ async def test_to_zero_and_back(monkeypatch: pytest.MonkeyPatch) -> None:
     assert await look() == 3
     deployment["spec"]["replicas"] = 0
     assert await look() == 0, "what people have stopped stays so"
+
+
+async def test_an_autoscaler_that_is_made_again_does_not_follow_what_the_deleted_one_wanted() -> None:
+    cluster = Cluster()
+    *_, (_, deployment), (path, first) = made = objects("up", Case([Pod(80), Pod(80)], [cpu(20)], most=2), NOW)
+    for at, obj in made:
+        cluster.put(at, obj)
+    await cluster.controller.sync(f"{NAMESPACE}/up", NOW)
+    _, second = objects("up", Case([], [cpu(80)]), NOW)[-1]
+    cluster.put(path, {**second, "metadata": {**first["metadata"], "uid": "another"}})
+    await cluster.controller.sync(f"{NAMESPACE}/up", NOW + 1)
+    assert deployment["spec"]["replicas"] == 2
 
 
 def sizes(wanted: list[int], behavior: Behavior | None, every: float = 15.0, current: int = 1) -> list[int]:

@@ -13,6 +13,7 @@ from typing import Any
 from weakref import WeakSet
 
 from apimachinery import Obj
+from apimachinery.errors import StatusError
 from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
 from controller_manager.views import Pod, ResourceQuota, Service
@@ -101,10 +102,15 @@ class ResourceQuotaController(Syncer):
             listed = [one for one in await discovery.resources(self._client) if _count_name(one) in custom]
             kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=r.namespaced) for r in listed]
         used: Amounts = {name: quota.ZERO for name in hard}
+        refusals: dict[str, StatusError] = {}
         for info in kinds:
             if (informer := self._informers.collected.get(info.path(), self._informers.at(info.path()))) is not None:
                 self._follow(informer)
-            items, around = await self._items(info.path(namespace)), quota.ALONE
+            try:
+                items, around = await self._items(info.path(namespace)), quota.ALONE
+            except StatusError as error:  # as without a conversion webhook; the other kinds are still counted
+                refusals |= {name: error for name in hard if quota.concerns(info.group, info.plural, name)}
+                continue
             if (info.group, info.plural) == quota.DEVICE_CLAIMS:
                 needs_pods = any(map(quota.served_pod, items))
                 pods = await self._items(f"/api/v1/namespaces/{namespace}/pods") if needs_pods else ()
@@ -112,10 +118,14 @@ class ResourceQuotaController(Syncer):
                 around = quota.Around(await self._items(DEVICE_CLASSES), pod, partial(tuple, items))
             count(stored, info, items, used, now, around)
         limits = {name: canonical(amount) for name, amount in hard.items()}
-        status = {"hard": limits, "used": {name: str(amount) for name, amount in used.items()}}
+        told = {name: str(amount) for name, amount in used.items() if name not in refusals}
+        before = (stored.get("status") or {}).get("used") or {}
+        status = {"hard": limits, "used": told | {name: before[name] for name in refusals if name in before}}
         if stored.get("status") != status:
             # Written with the resourceVersion that was read, so that a charge by admission in between is not lost.
             await self._client.replace(f"{path}/status", {**stored, "status": status})
+        if refusals:
+            raise next(iter(refusals.values()))
         only_pods = all(info.plural == "pods" for info in kinds)
         return RECOUNT_PODS_SECONDS if only_pods else RECOUNT_SECONDS
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from apimachinery.errors import StatusError
 from controller_manager.resource_quota import ResourceQuotaController, count, limited_kinds, uncounted
 from controller_manager.views import AnyObject
 from kinds.core import quota
@@ -220,6 +221,34 @@ async def test_kinds_that_the_apiserver_does_not_serve_do_not_stop_the_count() -
     caches.put("/api/v1/resourcequotas", found)
     await controller.sync("x/q", NOW)
     assert api.objects[f"{path}/status"]["status"]["used"] == {"requests.example.com/gpu": "3"}
+
+
+@pytest.mark.parametrize("before", [{}, {"count/crontabs.example.com": "2"}])
+async def test_nor_does_a_custom_kind_that_cannot_be_listed(
+    monkeypatch: pytest.MonkeyPatch, before: dict[str, str]
+) -> None:
+    """As while its conversion webhook is down, whose pods may need room in this very quota."""
+    api, caches = MemoryApi(), Caches()
+    client, path = api.client(), "/api/v1/namespaces/x/resourcequotas/q"
+    controller = ResourceQuotaController(caches.informers, client)
+    hard = {"pods": "1", "count/crontabs.example.com": "5"}
+    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": hard}}
+    api.put(path, {**found, "status": {"hard": hard, "used": {"pods": "1", **before}}})
+    caches.put("/api/v1/resourcequotas", found)
+    crontabs = {"resource": "crontabs", "scope": "Namespaced", "responseKind": {"kind": "CronTab"}}
+    group = {"metadata": {"name": "example.com"}, "versions": [{"version": "v1", "resources": [crontabs]}]}
+    for at, groups in (("/api", []), ("/apis", [group])):
+        api.put(at, {"metadata": {}, "items": groups})
+
+    async def listed(path: str) -> Any:
+        if path.endswith("/crontabs"):
+            raise StatusError(500, "InternalError", "conversion webhook failed")
+        return {"items": []}
+
+    monkeypatch.setattr(client, "find", listed)
+    with pytest.raises(StatusError, match="conversion webhook"):
+        await controller.sync("x/q", NOW)
+    assert api.objects.get(f"{path}/status", api.objects[path])["status"]["used"] == {"pods": "0", **before}
 
 
 def test_a_charge_by_admission_causes_no_count() -> None:

@@ -37,7 +37,6 @@ class ResourceQuotaController(Syncer):
     def __init__(self, informers: Informers, client: RestClient) -> None:
         self._client = client
         self._quotas = informers.of("/api/v1/resourcequotas", ResourceQuota)
-        self._quotas.add_index("namespace", lambda one: [one.metadata.namespace])
         self._pods = informers.of("/api/v1/pods", Pod)
         self._claims = informers.of(CLAIMS, Claim)
         self._services = informers.of("/api/v1/services", Service)
@@ -46,7 +45,7 @@ class ResourceQuotaController(Syncer):
         self._followed = WeakSet[Informer[Any]]()
         #: The uids of pods whose containers have changed. Each later change may tell that they use less now.
         self._changed: set[str] = set()
-        self._recount: Callable[[str], None] = lambda namespace: None
+        self._enqueue: Callable[[str], None] = lambda key: None
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_quota(old: ResourceQuota | None, new: ResourceQuota | None) -> None:
@@ -55,14 +54,10 @@ class ResourceQuotaController(Syncer):
                 return
             enqueue((new or old).metadata.key)  # type: ignore[union-attr]
 
-        def recount(namespace: str) -> None:
-            for one in self._quotas.indexed("namespace", namespace):
-                enqueue(one.metadata.key)
-
         def size(claim: Claim) -> tuple[object, ...]:
             return claim.spec.resources, claim.status.capacity, claim.attributes_classes
 
-        self._recount = recount
+        self._enqueue = enqueue
         self._quotas.add_handler(on_quota)
         self._follow(self._pods, self._pod_uses_less)
         self._follow(self._claims, lambda old, new: size(old) != size(new))
@@ -76,7 +71,8 @@ class ResourceQuotaController(Syncer):
 
         def on_change(old: Any, new: Any) -> None:
             if old is not None and (new is None or uses_less(old, new)):
-                self._recount(old.metadata.namespace)
+                for one in self._quotas.in_namespace(old.metadata.namespace):
+                    self._enqueue(one.metadata.key)
             if new is None:
                 self._changed.discard(old.metadata.uid)
 
@@ -91,10 +87,9 @@ class ResourceQuotaController(Syncer):
         return new.is_terminal != old.is_terminal or new.metadata.uid in self._changed
 
     async def sync(self, key: str, now: float) -> float | None:
-        if self._quotas.get(key) is None:
+        if (found := self._quotas.get(key)) is None:
             return None
-        namespace, _, name = key.partition("/")
-        path = f"/api/v1/namespaces/{namespace}/resourcequotas/{name}"
+        namespace, path = found.metadata.namespace, found.metadata.path(self._quotas.path)
         stored = await self._client.get(path)
         hard = (stored.get("spec") or {}).get("hard") or {}
         kinds = limited_kinds(hard)

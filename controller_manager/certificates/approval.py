@@ -11,7 +11,7 @@ from ipaddress import ip_address
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from controller_manager.certificates import subjects
-from controller_manager.views import CertificateSigningRequest, Endpoints, Node, Service, condition, is_true
+from controller_manager.views import CertificateSigningRequest, Endpoints, Node, Service, is_true
 from kubeclient.informer import Informers
 from kubeclient.rest import RestClient
 from kubeclient.runner import Syncer
@@ -34,6 +34,7 @@ COLLECTION = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 SELF_SERVING = "selfnodeserving"
 SERVING_PATIENCE_SECONDS = 60.0
 ALIVE_SECONDS = 10.0
+DECIDED = ("Approved", "Denied")
 
 
 def questions(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
@@ -76,20 +77,22 @@ class ApprovalController(Syncer):
 
     async def sync(self, key: str, now: float) -> float | None:
         csr = self._requests.get(key)
-        if csr is None or csr.status.certificate:
+        if csr is None or csr.status.certificate or any(one.type in DECIDED for one in csr.status.conditions):
             return None
-        if any(condition(csr.status.conditions, kind) for kind in ("Approved", "Denied")):
+        if (subject := subjects.subject_of(csr.spec.request)) is None:
             return None
+        name = subject.name.removeprefix(subjects.NODE_PREFIX)
         for subresource, message in questions(csr):
-            if subresource == SELF_SERVING and (refusal := await self._serving_refusal(csr)):
+            if subresource == SELF_SERVING and (refusal := await self._serving_refusal(subject, name)):
                 # A new node may send its request a moment before its addresses are known here.
                 age = now - timestamps.parse_or(csr.metadata.creationTimestamp, 0.0)
                 if age < SERVING_PATIENCE_SECONDS:
                     return SERVING_PATIENCE_SECONDS / 20
                 log.warning("signing request %s is left to people: %s", key, refusal)
                 return None
-            if subresource == "nodeclient" and self._is_alive(csr):
-                return ALIVE_SECONDS
+            node = self._nodes.get(name)
+            if subresource == "nodeclient" and node is not None and is_true(node.status.conditions, "Ready"):
+                return ALIVE_SECONDS  # a join token is only for new nodes, and those without their data
             # Whoever has sent the request may need no approval by a person.
             what = {"group": "certificates.k8s.io", "version": "*", "resource": "certificatesigningrequests"}
             attributes = {"verb": "create", **what, "subresource": subresource}
@@ -103,21 +106,12 @@ class ApprovalController(Syncer):
                 return None
         return None
 
-    def _is_alive(self, csr: CertificateSigningRequest) -> bool:
-        """Whether the node is there and Ready: a join token is only for new nodes, and those without their data."""
-        subject = subjects.subject_of(csr.spec.request)
-        node = self._nodes.get(subject.name.removeprefix(subjects.NODE_PREFIX)) if subject is not None else None
-        return node is not None and is_true(node.status.conditions, "Ready")
-
-    async def _serving_refusal(self, csr: CertificateSigningRequest) -> str:
+    async def _serving_refusal(self, subject: subjects.Subject, name: str) -> str:
         """ "" if the node requests only its own names."""
-        subject = subjects.subject_of(csr.spec.request)
-        assert subject is not None, "or there would be no question"
         try:
-            node = await self._client.get(f"/api/v1/nodes/{subject.name.removeprefix(subjects.NODE_PREFIX)}")
+            return self._names.refusal(subject, await self._client.get(f"/api/v1/nodes/{name}"))
         except StatusError as error:
             return error.message
-        return self._names.refusal(subject, node)
 
 
 #: Nodes cannot set this label themselves.

@@ -39,9 +39,7 @@ def failed(job: Job, pods: Sequence[Pod]) -> set[int]:
     limit = job.spec.backoffLimitPerIndex
     found = listed(job, job.status.failedIndexes)
     for pod in pods:
-        if limit is None or FINALIZER not in pod.metadata.finalizers or not is_valid(job, pod):
-            continue
-        if not is_failed(job, pod):
+        if limit is None or not (FINALIZER in pod.metadata.finalizers and is_valid(job, pod) and is_failed(job, pod)):
             continue
         verdict = judge(job.spec.podFailurePolicy, pod)
         if verdict.action == "FailIndex" or (verdict.counts and failures_of(pod) >= limit):

@@ -144,9 +144,7 @@ class ResourceClaimController(Controller):
         meta, status = claim.metadata, claim.status
         users = [consumer for consumer in status.reservedFor if self._uses(consumer, meta, now)]
         if len(users) < len(status.reservedFor):
-            body: dict[str, Any] = {"reservedFor": to_builtins(users)}
-            if not users:
-                body = FREE
+            body = {"reservedFor": to_builtins(users)} if users else FREE
             return Plan([[merge_status(claim.path, body, meta.resourceVersion)]])
         if users:
             doubtful = any(user.uid in self._missing for user in users)

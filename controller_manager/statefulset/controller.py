@@ -93,10 +93,9 @@ class StatefulSetController(Controller):
         path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
         new: dict[int, Batches] = {number: [self._missing_claims(found, owner, number)] for number in wanted.claim}
         # All pods share these, since hundreds of large copies need gigabytes.
-        older = decoded(current.data)["spec"]["template"] if current is not None and wanted.create else None
-        if older is not None:
-            older.pop("$patch", None)
         latest = decoded(found.spec.template) if wanted.create else {}
+        older = decoded(current.data)["spec"]["template"] if current is not None and wanted.create else latest
+        older.pop("$patch", None)
         for number in wanted.create[:MAX_NEW]:
             if (leaving := self._leaving_claim(found, owner, number)) is not None:
                 pod_name, told = f"Pod {found.metadata.name}-{number} in StatefulSet {owner.meta.name}", list[Action]()
@@ -106,7 +105,7 @@ class StatefulSetController(Controller):
                 new[number] = [told]
                 continue
             revision = view.revision_for(number)
-            template = latest if older is None or revision == view.update else older
+            template = latest if revision == view.update else older
             body = identity.pod_for(found, owner, number, template, revision)
             pod = Create(path, body, announce=_announce(owner, "create", body["metadata"]["name"]))
             new[number] = [self._missing_claims(found, owner, number), [pod]]

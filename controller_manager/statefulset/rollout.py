@@ -59,9 +59,8 @@ def moves(view: StatefulRollout, pods: Sequence[Pod]) -> Moves:
     replicas, condemned = sorted_out(found, pods)
     if not _replicas(view, replicas, result) or not _condemned(view, replicas, condemned, result):
         return result
-    if result.delete or found.spec.updateStrategy.type == "OnDelete" or len(replicas) < found.spec.replicas:
-        return result
-    _update(view, replicas, result)
+    if not result.delete and found.spec.updateStrategy.type != "OnDelete" and len(replicas) >= found.spec.replicas:
+        _update(view, replicas, result)
     return result
 
 
@@ -87,13 +86,10 @@ def _replicas(view: StatefulRollout, replicas: Sequence[Pod | None], result: Mov
     """Returns False if further steps must wait."""
     for index, pod in enumerate(replicas):
         number = view.found.start + index
-        if pod is None:
-            result.create.append(number)
-            if view.in_order:
-                return False
-            continue
-        if pod.is_terminal:
-            if pod.metadata.deletionTimestamp is None:
+        if pod is None or pod.is_terminal:
+            if pod is None:
+                result.create.append(number)
+            elif pod.metadata.deletionTimestamp is None:
                 result.delete.append(pod)
             if view.in_order:
                 return False

@@ -83,13 +83,10 @@ class Claims:
         if volume is None:
             return _wait(claim)
         reference = volume.spec.claimRef
-        if reference is None:
-            reason = volumes.mismatch(volume, claim)
-            if reason:
-                text = f'Cannot bind to requested volume "{volume.metadata.name}": {reason}'
-                return _wait(claim, Event(claim_reference(claim), "Warning", "VolumeMismatch", text))
-            return bind(volume, claim)
-        if reference.names(claim):
+        if reference is None and (reason := volumes.mismatch(volume, claim)):
+            text = f'Cannot bind to requested volume "{volume.metadata.name}": {reason}'
+            return _wait(claim, Event(claim_reference(claim), "Warning", "VolumeMismatch", text))
+        if reference is None or reference.names(claim):
             return bind(volume, claim)
         if volumes.BOUND_BY_CONTROLLER in claim.metadata.annotations:
             # Two writes of this controller have crossed; remove the name that it has written itself.

@@ -68,7 +68,7 @@ class Validator:
             if schema.types or schema.format:
                 self._type(value, schema, path, found)
             if schema.all_of or schema.any_of or schema.one_of or schema.negated is not None:
-                self._alternatives(value, schema, path, before, found)
+                self._alternatives(value, schema, path, found)
             self._by_type(value, schema, path, before, found)
             if schema.enum and not any(same(value, one) for one in schema.enum):
                 found.append(self._enum_error(path, value, schema.enum))
@@ -182,15 +182,16 @@ class Validator:
 
     # -- Alternatives
 
-    def _alternatives(self, value: Any, schema: Schema, path: str, before: Any, found: list[FieldError]) -> None:
+    def _alternatives(self, value: Any, schema: Schema, path: str, found: list[FieldError]) -> None:
+        """Without the old value: an unchanged field would fit every alternative."""
         if schema.any_of:
-            self._one(value, schema.any_of, path, before, found, several=True)
+            self._one(value, schema.any_of, path, found, several=True)
         if schema.one_of:
-            self._one(value, schema.one_of, path, before, found, several=False)
+            self._one(value, schema.one_of, path, found, several=False)
         if schema.all_of:
             good = 0
             for one in schema.all_of:
-                verdict = self.check(value, one, path, before)
+                verdict = self.check(value, one, path, ABSENT)
                 good += not verdict
                 found += verdict
             if good < len(schema.all_of):
@@ -200,13 +201,12 @@ class Validator:
             found.append(self._composite(f"{quote(path)} must not validate the schema (not)"))
 
     def _one(
-        self, value: Any, options: tuple[Schema, ...], path: str, before: Any, found: list[FieldError], *, several: bool
+        self, value: Any, options: tuple[Schema, ...], path: str, found: list[FieldError], *, several: bool
     ) -> None:
         """`several`: more than one may fit."""
-        verdicts = [self.check(value, one, path, before) for one in options]
+        verdicts = [self.check(value, one, path, ABSENT) for one in options]
         good = [one for one in verdicts if not one]
         if len(good) == 1 or (good and several):
-            found += good[0]
             return
         tail = f"Found {len(good)} valid alternatives" if good else "Found none valid"
         wanted = "at least one schema (anyOf)" if several else f"one and only one schema (oneOf). {tail}"

@@ -152,6 +152,15 @@ def test_unchanged_parts_are_not_judged_again() -> None:
     assert len(complaints(schema, old)) == 2
 
 
+def test_an_unchanged_field_does_not_make_every_alternative_fit() -> None:
+    s3 = {"properties": {"type": {"enum": ["s3"]}}, "required": ["bucket"]}
+    disk = {"properties": {"type": {"enum": ["disk"]}}}
+    old = {"type": "s3", "bucket": "a"}
+    assert complaints({"oneOf": [s3, disk]}, {"type": "s3", "bucket": "b"}, old) == []
+    assert "f.bucket: Required value" in complaints({"anyOf": [s3, disk]}, {"type": "s3"}, old)
+    assert complaints({"oneOf": [s3, disk]}, {"type": "tape"}, {"type": "tape"}) == []  # unchanged as a whole
+
+
 def test_items_of_keyed_lists_are_recognised() -> None:
     item = {"type": "object", "properties": {"k": {"type": "string"}, "v": {"type": "string", "maxLength": 1}}}
     keyed = {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"], "items": item}

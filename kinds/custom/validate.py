@@ -31,7 +31,6 @@ _JSON_TYPES = {bool: "boolean", str: "string", int: "integer", float: "number", 
 _NUMERIC_FORMATS = {"integer": "int64", "number": "float64"}
 _NOWHERE = Path()
 _FLOAT32 = 3.4028234663852886e38
-_RANGES = {"int32": 1 << 31, "int64": 1 << 63, "": 1 << 63}
 
 
 def validate(value: Any, schema: Schema, before: Any = ABSENT, below: str = "") -> list[FieldError]:
@@ -249,7 +248,7 @@ def _out_of_range(value: float, schema: Schema, path: str) -> str:
     """The error if a number is out of its type's range."""
     kind = schema.types[0] if len(schema.types) == 1 else ""
     if kind == "integer":
-        limit = _RANGES[schema.format]
+        limit = 1 << 31 if schema.format == "int32" else 1 << 63
         if -limit <= value < limit and float(value).is_integer():
             return ""
     elif kind != "number" or schema.format != "float" or abs(value) <= _FLOAT32:

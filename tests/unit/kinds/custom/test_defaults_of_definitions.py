@@ -60,6 +60,12 @@ def test_good_defaults_pass_at_any_depth() -> None:
     ]
 
 
+@pytest.mark.parametrize("form", ["uint8", "uint32", "uint64", "int", "double"])
+def test_an_integer_of_an_unknown_format_may_have_a_default(form: str) -> None:
+    """Operators in Rust write the formats of their unsigned types."""
+    assert complaints({"type": "integer", "format": form, "minimum": 0, "default": 3}) == []
+
+
 def resource(name: str, **schema: Any) -> Obj:
     return {"type": "object", "x-kubernetes-embedded-resource": True, "properties": {name: schema}}
 

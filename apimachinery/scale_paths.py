@@ -56,25 +56,23 @@ def _names(path: str) -> list[str]:
 
 
 def at(obj: Obj, path: str, kind: type) -> Any:
-    """The value at a path of names, None if absent. Raises WrongType."""
+    """The value at a path of names, None if absent or below a null. Raises WrongType."""
     value: Any = obj
-    way: list[str] = []
+    way = ""
     for name in _names(path):
-        if not isinstance(value, dict):
-            shown = f"{''.join(f'.{one}' for one in way)} accessor error: {value} is of the type "
-            raise WrongType(f"{shown}{_type_name(value)}, expected map[string]interface{{}}")
-        way.append(name)
-        if name not in value:
+        if value is not None and not isinstance(value, dict):
+            raise _wrong(way, value, "map[string]interface{}")
+        if value is None or name not in value:
             return None
-        value = value[name]
+        way, value = f"{way}.{name}", value[name]
     if type(value) is not kind:
-        shown = f"{''.join(f'.{one}' for one in way)} accessor error: {value} is of the type "
-        raise WrongType(f"{shown}{_type_name(value)}, expected {'int64' if kind is int else 'string'}")
+        raise _wrong(way, value, _GO_TYPES[kind])
     return value
 
 
-def _type_name(value: Any) -> str:
-    return "<nil>" if value is None else _GO_TYPES.get(type(value), "[]interface {}")
+def _wrong(way: str, value: Any, expected: str) -> WrongType:
+    actual = "<nil>" if value is None else _GO_TYPES.get(type(value), "[]interface {}")
+    return WrongType(f"{way} accessor error: {value} is of the type {actual}, expected {expected}")
 
 
 def _count(obj: Obj, path: str) -> Errors:

@@ -227,6 +227,14 @@ def test_replicas_are_numbers_in_range() -> None:
     assert (obj, kind.scale.replicas(obj)) == ({"spec": {"other": 1, "n": 4}}, 4)
 
 
+def test_replicas_below_a_null_are_absent() -> None:
+    scale = {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n", "labelSelectorPath": ".status.s"}
+    optional = {"type": "object", "nullable": True}
+    kind = version({"spec": optional, "status": optional}, subresources={"scale": scale})
+    assert kind.judge({"spec": None, "status": None}) == []
+    assert kind.validate_status_update({"status": None}, {"status": {"n": 1}}) == []
+
+
 def test_a_status_is_judged_alone() -> None:
     kind = version({"spec": {"type": "string"}, "status": {"type": "object", "required": ["a"]}})
     assert [str(one) for one in kind.validate_status_update({"spec": 1, "status": {}}, {"spec": 1})] == [

@@ -99,8 +99,7 @@ class KeyedList(list[Any]):
         return KeyedList(found, self.keys)
 
     def same(self, other: list[Any]) -> bool:
-        if len(self) != len(other):
-            return False
+        """For lists of one length in different orders: it compares each element with each."""
         ways = (self, other), (other, self)  # a repeated element hides that another one is missing
         return all(any(equal(one, two) for two in there) for here, there in ways for one in here)
 
@@ -131,9 +130,9 @@ def equal(one: Any, other: Any) -> bool:
     if kind in _NUMBERS:
         return type(other) in _NUMBERS and bool(one == other)
     if isinstance(one, list):
-        if isinstance(one, KeyedList) and isinstance(other, list):
-            return one.same(other)
-        return isinstance(other, list) and len(one) == len(other) and all(map(equal, one, other))
+        if not isinstance(other, list) or len(one) != len(other):
+            return False
+        return all(map(equal, one, other)) or (isinstance(one, KeyedList) and one.same(other))
     if isinstance(one, Mapping):
         if not isinstance(other, Mapping) or len(one) != len(other):
             return False

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from apimachinery import Obj
+from apimachinery.cel import values
 from apimachinery.fields import Path
 from kinds.apiextensions.custom_resource_definition.schemas import validation
 from kinds.custom.rules.compiled import RuleNode
@@ -260,3 +261,21 @@ def test_one_rule_too_costly_ends_it_all() -> None:
     schema = field("spec", node("object", rule, "false", properties={"a": numbers(725)}))
     (found,) = complaints(schema, {"spec": {"a": [20] * 725}})
     assert "call cost exceeds limit for rule" in found
+
+
+def test_an_unchanged_set_is_not_compared_each_with_each(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The rule that makes a list immutable runs at every update, also of the status."""
+    compared: list[Any] = []
+    equal = values.equal
+
+    def counted(one: Any, other: Any) -> bool:
+        compared.append(one)
+        return equal(one, other)
+
+    monkeypatch.setattr(values, "equal", counted)
+    schema = field("x", node("array", "self == oldSelf", items=INTEGER) | {"x-kubernetes-list-type": "set"})
+    old = {"x": list(range(100))}
+    assert complaints(schema, {"x": list(range(100))}, old) == []
+    assert len(compared) < 200
+    assert complaints(schema, {"x": old["x"][::-1]}, old) == []
+    assert complaints(schema, {"x": list(range(1, 101))}, old) != []

@@ -12,7 +12,7 @@ from component_base.free_memory import empty_at_rest
 
 #: How many bytes a pattern may use, mostly for states that it remembers while it searches. Few need the larger number,
 #: so few of those are kept: all together take at most 64 MB each.
-_USUAL_BYTES, _MOST_BYTES = 256 << 10, 4 << 20
+_USUAL_BYTES, _MOST_BYTES = 256 << 10, 8 << 20
 _KEPT = 64 << 20
 #: RE2 needs seconds to refuse much longer patterns.
 _LONGEST = 16 << 10

@@ -309,3 +309,8 @@ def many_managers() -> None:
 def test_work_grows_with_the_body_not_with_its_square(work: Callable[[], None]) -> None:
     """Each of these would take minutes if every element were compared with every other."""
     work()
+
+
+def test_the_usual_pattern_for_tags_in_any_script_is_not_too_large() -> None:
+    assert regex.search("größe 1", r"^[\p{L}\p{Z}\p{N}_.:/=+\-@]{0,256}$")
+    assert "too large" in regex.complaint(r"\pL{1000}")

@@ -26,9 +26,7 @@ async def test_the_worker_ends_with_a_master_that_is_killed(outside: Outside) ->
     await until(lambda: not birth(worker))
 
 
-async def test_a_process_whose_id_cannot_be_noted_is_ended(
-    outside: Outside, monkeypatch: pytest.MonkeyPatch
-) -> None:
+async def test_a_process_whose_id_cannot_be_noted_is_ended(outside: Outside, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("kube_proxy.http.process.write_file", Mock(side_effect=OSError(errno.ENOSPC, "full")))
     outside.publish(WEB)
     with pytest.raises(OSError, match="full"):

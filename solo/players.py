@@ -83,10 +83,8 @@ class Players:
 
     async def add(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
         """Raises StatusError, for example if a name is taken."""
-        async with asyncio.TaskGroup() as group:
-            for name in names:
-                self._names[name] = next(self._node_addresses)
-                group.create_task(self._add(name, capacity, labels))
+        self._names |= {name: next(self._node_addresses) for name in names}
+        await asyncio.gather(*(self._add(name, capacity, labels) for name in names))
 
     async def _add(self, name: str, capacity: dict[str, str], labels: dict[str, str]) -> None:
         async with self._slots:

@@ -1,0 +1,19 @@
+"""Played nodes and their pods when things change later: nodes come and go, pods are edited and deleted."""
+
+from __future__ import annotations
+
+import pytest
+
+from skiff.testing import Cluster, ClusterError
+from tests.integration.solo.test_trouble import pod
+
+
+def phase(cluster: Cluster, what: str) -> str:
+    cluster.settle()
+    return str((cluster.get(what) or {})["status"]["phase"])
+
+
+def test_the_cluster_outlasts_nodes_that_are_refused(cluster: Cluster) -> None:
+    with pytest.raises(ClusterError, match="quantities must match"):
+        cluster.nodes(2, {"memory": "64GB"})
+    assert cluster.nodes(1) == ["node-2"]

@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 
 from apimachinery import RELEASE, Obj, timestamps
-from apimachinery.errors import StatusError
+from apimachinery.errors import StatusError, tolerate
 from component_base.tasks import spawn
 from kubeclient.agreements import node_features, node_folders
 from kubeclient.events import EventRecorder, reference_to
@@ -91,9 +91,11 @@ class Players:
             address = fates.address(NODE_NETWORK, self._names[name])
             node = new_node(name, address, capacity, labels, self._clock.now())
             await self._client.create("/api/v1/nodes", node)
+            self.silent.discard(name)
             renewed = timestamps.format_micro(self._clock.now())
             spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": renewed}
-            await self._client.create(LEASES, {"metadata": {"name": name}, "spec": spec})
+            with tolerate(409):  # an earlier node of this name has left it
+                await self._client.create(LEASES, {"metadata": {"name": name}, "spec": spec})
 
     async def _beat_for_ever(self) -> None:
         while True:

@@ -17,3 +17,14 @@ def test_the_cluster_outlasts_nodes_that_are_refused(cluster: Cluster) -> None:
     with pytest.raises(ClusterError, match="quantities must match"):
         cluster.nodes(2, {"memory": "64GB"})
     assert cluster.nodes(1) == ["node-2"]
+
+
+def test_a_new_node_takes_the_name_of_a_lost_one(cluster: Cluster) -> None:
+    cluster.silence("node-1")
+    cluster.advance(minutes=2)
+    cluster.delete("node/node-1")
+    assert cluster.nodes(1) == ["node-1"]
+    cluster.create(pod("db"))
+    cluster.advance(minutes=2)
+    assert cluster.wait("node/node-1", "Ready", seconds=0)
+    assert phase(cluster, "pod/db") == "Running"

@@ -85,6 +85,9 @@ class Players:
         """Raises StatusError, for example if a name is taken."""
         self._names |= {name: next(self._node_addresses) for name in names}
         await asyncio.gather(*(self._add(name, capacity, labels) for name in names))
+        for pod in self._pods.values():
+            if pod.metadata.uid not in self._acting:  # it may have named its node before that was there
+                self._on_pod(None, pod)
 
     async def _add(self, name: str, capacity: dict[str, str], labels: dict[str, str]) -> None:
         async with self._slots:

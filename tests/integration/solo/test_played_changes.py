@@ -28,3 +28,15 @@ def test_a_new_node_takes_the_name_of_a_lost_one(cluster: Cluster) -> None:
     cluster.advance(minutes=2)
     assert cluster.wait("node/node-1", "Ready", seconds=0)
     assert phase(cluster, "pod/db") == "Running"
+
+
+def test_pods_may_be_there_before_their_node(cluster: Cluster) -> None:
+    for name in ("early", "deleted"):
+        early = pod(name)
+        early["spec"]["nodeName"] = "node-2"
+        cluster.create(early)
+    cluster.delete("pod/deleted")
+    assert phase(cluster, "pod/early") == "Pending"
+    cluster.nodes(1)
+    assert phase(cluster, "pod/early") == "Running"
+    assert cluster.get("pod/deleted") is None

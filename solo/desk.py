@@ -109,7 +109,7 @@ class Desk(Objects):
         await self._players.add(names, capacity, labels)
 
     async def silence_node(self, name: str, is_silent: bool) -> None:
-        (self._players.silent.add if is_silent else self._players.silent.discard)(name)
+        self._players.silence(name, is_silent)
 
     async def play(self, labels: str, script: Obj) -> None:
         """`script` has fields of `fates.Script` by name, quantities as text."""

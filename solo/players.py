@@ -59,7 +59,7 @@ class Players:
         self._slots = asyncio.Semaphore(AT_ONCE)
         self._names: dict[str, int] = {}
         #: Nodes that have stopped writing, as if their machine had lost power.
-        self.silent: set[str] = set()
+        self._silent: set[str] = set()
         self._pods: Informer[fates.Pod] = Informer(client, PODS, fates.Pod, clock)
         self._pods.add_handler(self._on_pod)
         self._pods.add_index("address", lambda pod: (pod.status.podIP,))
@@ -94,11 +94,15 @@ class Players:
             address = fates.address(NODE_NETWORK, self._names[name])
             node = new_node(name, address, capacity, labels, self._clock.now())
             await self._client.create("/api/v1/nodes", node)
-            self.silent.discard(name)
+            self._silent.discard(name)
             renewed = timestamps.format_micro(self._clock.now())
             spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": renewed}
             with tolerate(409):  # an earlier node of this name has left it
                 await self._client.create(LEASES, {"metadata": {"name": name}, "spec": spec})
+
+    def silence(self, name: str, is_silent: bool) -> None:
+        (self._silent.add if is_silent else self._silent.discard)(name)
+        self._on_node(None, self._nodes.get(name))  # orders may have come meanwhile
 
     async def _beat_for_ever(self) -> None:
         while True:
@@ -107,7 +111,7 @@ class Players:
 
     async def beat(self) -> None:
         """Renews the leases of all nodes that there are, except silent ones."""
-        there = [name for name in self._names if self._nodes.get(name) and name not in self.silent]
+        there = [name for name in self._names if self._nodes.get(name) and name not in self._silent]
         await asyncio.gather(*(self._renew(name) for name in there))
 
     async def _renew(self, name: str) -> None:
@@ -131,7 +135,7 @@ class Players:
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
         """Answers requests for folders that are used as volumes. No folder is made, since no container uses it."""
-        if new is None or new.metadata.name not in self._names or new.metadata.name in self.silent:
+        if new is None or new.metadata.name not in self._names or new.metadata.name in self._silent:
             return
         for volume, order in node_folders.notes(new.metadata.annotations).items():
             if order in node_folders.ORDERS:
@@ -257,7 +261,7 @@ class Players:
         await self._write(pod, self._client.delete, pod.metadata.path(PODS), condition)
 
     async def _until_heard(self, pod: fates.Pod) -> None:
-        while pod.spec.nodeName in self.silent:
+        while pod.spec.nodeName in self._silent:
             await self._clock.sleep(self._beat_seconds)
 
     async def _write(self, pod: fates.Pod, request: Callable[..., Awaitable[Any]], *arguments: Any) -> bool:

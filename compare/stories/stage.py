@@ -150,7 +150,7 @@ class Played(Stage):
 
     async def power(self, node: str, is_on: bool) -> None:
         """Returns when controllers notice."""
-        (self.players.silent.discard if is_on else self.players.silent.add)(node)
+        self.players.silence(node, not is_on)
         await self.wait(GRACE_SECONDS)
 
 

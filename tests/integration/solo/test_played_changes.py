@@ -40,3 +40,13 @@ def test_pods_may_be_there_before_their_node(cluster: Cluster) -> None:
     cluster.nodes(1)
     assert phase(cluster, "pod/early") == "Running"
     assert cluster.get("pod/deleted") is None
+
+
+def test_a_node_makes_the_volumes_that_were_ordered_during_its_silence(cluster: Cluster) -> None:
+    cluster.silence("node-1")
+    meta = {"name": "data", "annotations": {"volume.kubernetes.io/selected-node": "node-1"}}
+    spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    cluster.create({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": meta, "spec": spec})
+    assert phase(cluster, "pvc/data") == "Pending"
+    cluster.silence("node-1", False)
+    assert phase(cluster, "pvc/data") == "Bound"

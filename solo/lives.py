@@ -88,6 +88,10 @@ class Life:
             dues.append(script.ready_after)
         return max(0.0, min(dues) - age) if dues else None
 
+    def kill(self, now: float) -> None:
+        if self.phase not in ENDED:
+            self._end(Script("Failed", exit_code=KILLED), now)
+
     def events(self) -> list[tuple[str, str, str]]:
         """What a kubelet records of the present trouble: type, reason and message."""
         container, waiting = self.pod.spec.containers[0], self.state.get("waiting")
@@ -117,7 +121,7 @@ class Life:
         self.is_ready = False
         code = {"Completed": 0, "OOMKilled": KILLED, "Evicted": KILLED}.get(script.fate, script.exit_code)
         reason = "OOMKilled" if script.fate == "OOMKilled" else "Error" if code else "Completed"
-        times = {"startedAt": timestamps.format(self.started_at), "finishedAt": timestamps.format(now)}
+        times = {"startedAt": timestamps.format(self.started_at or now), "finishedAt": timestamps.format(now)}
         ended = {"terminated": {"exitCode": code, "reason": reason, **times}}
         policy = self.pod.spec.restartPolicy
         if script.is_final or policy == "Never" or (policy == "OnFailure" and not code):

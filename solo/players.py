@@ -22,7 +22,7 @@ from kubeclient.rest import MERGE, RestClient
 from kubeclient.views import Condition, Meta
 from solo import fates, toolbox
 from solo.clock import ClusterClock
-from solo.lives import Life
+from solo.lives import ENDED, Life
 
 log = logging.getLogger(__name__)
 #: The node controller counts a node as lost after 50 s. With this pause, 1,000 nodes cost 40 writes a second.
@@ -237,11 +237,7 @@ class Players:
                 except failures():
                     return  # the pod has just gone
             due = life.go_on(self.script(life.pod), self._clock.now())
-            if not life.state:
-                return  # nobody has done anything for this pod
-            status = life.status(timestamps.format(self._clock.now()))
-            change = {"metadata": {"uid": life.pod.metadata.uid}, "status": status}
-            if not await self._write(life.pod, self._client.patch, f"{life.pod.metadata.path(PODS)}/status", change):
+            if not life.state or not await self._report(life):  # without a state, nobody has done anything for it
                 return
             if self._has_events and (events := life.events()):
                 node = life.pod.spec.nodeName
@@ -257,8 +253,17 @@ class Players:
         if seconds := self.script(pod).end_after:
             await self._clock.keep_appointment(seconds)
         await self._until_heard(pod)
+        if pod.metadata.finalizers and pod.status.phase not in ENDED:  # it stays, and its Job may wait for its end
+            life = self._lives.get(pod.metadata.uid) or Life(pod, fates.address(POD_NETWORK, next(self._addresses)))
+            life.kill(self._clock.now())
+            await self._report(life)
         condition = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}
         await self._write(pod, self._client.delete, pod.metadata.path(PODS), condition)
+
+    async def _report(self, life: Life) -> bool:
+        meta = life.pod.metadata
+        change = {"metadata": {"uid": meta.uid}, "status": life.status(timestamps.format(self._clock.now()))}
+        return await self._write(life.pod, self._client.patch, f"{meta.path(PODS)}/status", change)
 
     async def _until_heard(self, pod: fates.Pod) -> None:
         while pod.spec.nodeName in self._silent:

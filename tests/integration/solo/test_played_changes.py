@@ -50,3 +50,16 @@ def test_a_node_makes_the_volumes_that_were_ordered_during_its_silence(cluster: 
     assert phase(cluster, "pvc/data") == "Pending"
     cluster.silence("node-1", False)
     assert phase(cluster, "pvc/data") == "Bound"
+
+
+def test_a_job_that_waits_for_the_end_of_a_deleted_pod_replaces_it(cluster: Cluster) -> None:
+    cluster.play(fate="Running")
+    spec = {"podReplacementPolicy": "Failed", "template": {"spec": pod("work", "Never")["spec"]}}
+    cluster.create({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "work"}, "spec": spec})
+    cluster.settle()
+    (first,) = cluster.list("pods")
+    cluster.delete(f"pod/{first['metadata']['name']}")
+    cluster.advance(minutes=1)
+    (second,) = cluster.list("pods")
+    assert second["metadata"]["uid"] != first["metadata"]["uid"]
+    assert (cluster.get("job/work") or {})["status"]["failed"] == 1

@@ -211,6 +211,8 @@ class Players:
         elif life is None and new.status.phase in ("", "Pending"):
             life = self._lives[uid] = Life(new, fates.address(POD_NETWORK, next(self._addresses)))
             self._play(life)
+        elif life is not None and old is not None and self.script(old) != self.script(new):
+            self._play(life)
 
     def _stop(self, uid: str) -> None:
         if (acting := self._acting.pop(uid, None)) is not None:

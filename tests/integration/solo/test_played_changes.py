@@ -63,3 +63,12 @@ def test_a_job_that_waits_for_the_end_of_a_deleted_pod_replaces_it(cluster: Clus
     (second,) = cluster.list("pods")
     assert second["metadata"]["uid"] != first["metadata"]["uid"]
     assert (cluster.get("job/work") or {})["status"]["failed"] == 1
+
+
+def test_pods_follow_labels_and_annotations_that_they_get_later(cluster: Cluster) -> None:
+    cluster.play("sick=yes", fate="Failed")
+    cluster.apply(pod("one"), pod("two"))
+    assert phase(cluster, "pod/one") == phase(cluster, "pod/two") == "Running"
+    cluster.patch("pod/one", {"metadata": {"labels": {"sick": "yes"}}})
+    cluster.apply(pod("two", fate="Completed"))
+    assert (phase(cluster, "pod/one"), phase(cluster, "pod/two")) == ("Failed", "Succeeded")

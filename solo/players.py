@@ -231,9 +231,8 @@ class Players:
             if due:
                 await self._clock.keep_appointment(due)
             await self._until_heard(life.pod)
-            if life.phase == "Pending" and any(
-                one.image.startswith(toolbox.REGISTRY) for one in life.pod.spec.containers
-            ):
+            is_local = any(one.image.startswith(toolbox.REGISTRY) for one in life.pod.spec.containers)
+            if life.phase == "Pending" and (is_local or life.known):  # what is known may be of an earlier image
                 try:
                     life.known = await toolbox.behaviour(self._client, life.pod.metadata.path(PODS))
                 except failures():

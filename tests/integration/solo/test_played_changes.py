@@ -72,3 +72,13 @@ def test_pods_follow_labels_and_annotations_that_they_get_later(cluster: Cluster
     cluster.patch("pod/one", {"metadata": {"labels": {"sick": "yes"}}})
     cluster.apply(pod("two", fate="Completed"))
     assert (phase(cluster, "pod/one"), phase(cluster, "pod/two")) == ("Failed", "Succeeded")
+
+
+def test_a_pod_starts_when_its_image_is_corrected(cluster: Cluster) -> None:
+    wrong = pod("db")
+    wrong["spec"]["containers"][0]["image"] = "skiff.local/db"
+    cluster.apply(wrong)
+    assert phase(cluster, "pod/db") == "Pending"
+    cluster.apply(pod("db"))
+    cluster.advance(minutes=1)
+    assert phase(cluster, "pod/db") == "Running"

@@ -169,6 +169,8 @@ def _documents(obj: Obj | str, file: str = "") -> list[tuple[str, Obj]]:
                 document = yaml_body.parse(part.encode())[0]
             except SyntaxProblem as error:
                 raise ObjectRefused(f"{place}: this is no YAML: {error}") from None
+            if document and not isinstance(document, dict):
+                raise ObjectRefused(f"{place}: this is no object with apiVersion and kind")
             if document:
                 found.append((place, document))
     return [

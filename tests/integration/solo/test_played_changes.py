@@ -82,3 +82,11 @@ def test_a_pod_starts_when_its_image_is_corrected(cluster: Cluster) -> None:
     cluster.apply(pod("db"))
     cluster.advance(minutes=1)
     assert phase(cluster, "pod/db") == "Running"
+
+
+def test_the_cluster_outlasts_documents_that_are_no_objects(cluster: Cluster) -> None:
+    with pytest.raises(ClusterError, match="document 1: this is no object"):
+        cluster.create("deploy/pod.yaml")
+    with pytest.raises(ClusterError, match="document 1: this is no object"):
+        cluster.apply("- op: remove\n  path: /spec\n")  # as in a folder for kustomize
+    assert cluster.get("node/node-1")

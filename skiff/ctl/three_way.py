@@ -9,6 +9,7 @@ import json
 from typing import Any
 
 from apimachinery import Obj
+from apimachinery.alike import same
 from apimachinery.patch.strategic import field_of
 from apimachinery.schema.nodes import Field, ListNode, SchemaNode
 
@@ -47,7 +48,7 @@ def strategic_patch(original: Obj, modified: Obj, current: Obj, node: SchemaNode
                 patch[key] = below
         elif isinstance(value, list) and isinstance(have, list) and "merge" in field.strategies:
             patch |= _list(key, before if isinstance(before, list) else [], value, have, field)
-        elif have != value and not (have is None and not value and field.drops_zero):
+        elif not same(have, value) and not (have is None and not value and field.drops_zero):
             patch[key] = value
     for key in original:
         if key not in modified and key in current:

@@ -175,3 +175,8 @@ def test_the_file_is_remembered_without_its_memory() -> None:
 @pytest.mark.parametrize("metadata", [{}, {"annotations": {}}])
 def test_what_was_never_applied_is_remembered_as_nothing(metadata: Obj) -> None:
     assert three_way.last_applied({"metadata": metadata}) is None
+
+
+def test_true_is_not_one() -> None:
+    before, wanted = {"spec": {"a": 1, "l": [{"b": False}]}}, {"spec": {"a": True, "l": [{"b": 0}]}}
+    assert three_way.strategic_patch(before, wanted, before, SchemaNode()) == wanted

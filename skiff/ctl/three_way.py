@@ -77,10 +77,10 @@ def _list(key: str, before: list[Any], value: list[Any], have: list[Any], field:
         return patch
     if not all(isinstance(one, dict) and merge_key in one for one in (*value, *before, *have)):
         return {key: value} if value != have else {}
-    known, earlier = _by_key(have, merge_key), _by_key(before, merge_key)
+    known, earlier, wanted = (_by_key(one, merge_key) for one in (have, before, value))
     element = field.node.element if isinstance(field.node, ListNode) else SchemaNode()
     changes: list[Obj] = []
-    for place, one in _by_key(value, merge_key).items():
+    for place, one in wanted.items():
         if place not in known:
             changes.append(one)
         elif change := _below(earlier.get(place, {}), one, known[place], element, field):
@@ -92,6 +92,9 @@ def _list(key: str, before: list[Any], value: list[Any], have: list[Any], field:
     order = [one[merge_key] for one in have if one[merge_key] in names]
     if not changes and order == [one[merge_key] for one in value]:
         return {}
+    if any(number for _, number in earlier | wanted):  # a patch cannot say which of two with one key it means
+        theirs = [one for place, one in known.items() if place not in earlier and place not in wanted]
+        return {key: [{"$patch": "replace"}, *value, *theirs]}
     return {f"$setElementOrder/{key}": [{merge_key: one[merge_key]} for one in value], key: changes}
 
 

@@ -180,3 +180,14 @@ def test_what_was_never_applied_is_remembered_as_nothing(metadata: Obj) -> None:
 def test_true_is_not_one() -> None:
     before, wanted = {"spec": {"a": 1, "l": [{"b": False}]}}, {"spec": {"a": True, "l": [{"b": 0}]}}
     assert three_way.strategic_patch(before, wanted, before, SchemaNode()) == wanted
+
+
+@pytest.mark.parametrize(("old", "new"), [("UT", "U"), ("UT", "T"), ("T", "UT"), ("U", "UT"), ("UT", "TU"), ("UT", "")])
+def test_one_of_two_ports_with_the_same_number_comes_or_goes(old: str, new: str) -> None:
+    known = {"U": {"containerPort": 53, "protocol": "UDP"}, "T": {"containerPort": 53}, "X": {"containerPort": 9}}
+
+    def having(letters: str) -> Obj:
+        return deployment(template=pods({"name": "a", "ports": [known[letter] for letter in letters]}))
+
+    _, after = applied(having(old), having(new), having(f"{old}X"))  # somebody else has added X
+    assert after == having(f"{new}X")

@@ -229,7 +229,8 @@ async def current(session: Session, given: Mapping[str, Any]) -> AsyncIterator[t
     """The chosen objects as they are now; with --local as the files have them, and no server is asked."""
     if not given.get("local"):
         for target in await chosen(session, given, may_be_none=True):
-            yield target, await session.client.get(target.path)
+            with session.failures:  # only of this request: the caller's errors do not come here
+                yield target, await session.client.get(target.path)
         return
     if not given["filename"] and not given["kustomize"]:
         raise Failure("--local needs files, by -f or -k")

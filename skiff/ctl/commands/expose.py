@@ -64,16 +64,20 @@ def _selector(obj: dict[str, Any]) -> dict[str, str]:
 
 def _ports(obj: dict[str, Any], given: dict[str, Any]) -> list[dict[str, Any]]:
     spec = obj.get("spec") or {}
-    if given["port"]:
-        found: list[dict[str, Any]] = [{"port": int(one)} for one in given["port"].split(",") if one.isdigit()]
-        if not found:
-            raise Failure(f"--port {given['port']!r} is no port")
-    elif obj["kind"] == "Service":
-        found = [{key: one[key] for key in ("name", "port", "protocol") if key in one} for one in spec["ports"]]
+    if obj["kind"] == "Service":
+        found = [{key: one[key] for key in ("name", "port", "protocol") if key in one} for one in spec.get("ports", ())]
     else:
         pod = spec if obj["kind"] == "Pod" else (spec.get("template") or {}).get("spec") or {}
         ports = [one for container in pod.get("containers") or () for one in container.get("ports") or ()]
         found = [{"port": one["containerPort"], "protocol": one.get("protocol", "TCP")} for one in ports]
+    if given["port"]:
+        own = [] if given["protocol"] else found
+        found = []
+        for number in map(int, filter(str.isdigit, given["port"].split(","))):
+            protocols = dict.fromkeys(one.get("protocol", "TCP") for one in own if one["port"] == number)
+            found += [{"port": number, "protocol": protocol} for protocol in protocols] or [{"port": number}]
+        if not found:
+            raise Failure(f"--port {given['port']!r} is no port")
     if not found:
         raise Failure("couldn't find port via --port flag or introspection")
     for number, port in enumerate(found, 1):

@@ -15,3 +15,14 @@ def test_a_missing_object_does_not_keep_the_others_from_their_labels(cluster: Cl
     cluster.apply(pod("one"), pod("two"))
     assert run(["label", "pods", "one", "missing", "two", "seen=yes"]) == 1
     assert len(cluster.list("pods", "seen=yes")) == 2
+
+
+def test_a_chosen_port_is_exposed_with_its_protocols(cluster: Cluster) -> None:
+    dns = pod("dns")
+    ports = [(53, "UDP"), (53, "TCP"), (69, "UDP")]
+    dns["spec"]["containers"][0]["ports"] = [{"containerPort": port, "protocol": kind} for port, kind in ports]
+    cluster.create(dns)
+    for name, more, wanted in (("all", [], [*ports, (80, "TCP")]), ("udp", ["--protocol=UDP"], None)):
+        assert run(["expose", "pod/dns", f"--name={name}", "--port=53,69,80", *more]) == 0
+        made = (cluster.get(f"service/{name}") or {})["spec"]["ports"]
+        assert [(one["port"], one["protocol"]) for one in made] == (wanted or [(53, "UDP"), (69, "UDP"), (80, "UDP")])

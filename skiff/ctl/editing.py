@@ -3,9 +3,11 @@
 import os
 import sys
 from collections.abc import Awaitable, Callable
+from tempfile import NamedTemporaryFile
 from typing import Any
 
 import click
+import httpx
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
@@ -23,10 +25,10 @@ async def edited(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
         shown = _HEAD + "".join(f"# {line}\n" for line in remark.splitlines()) + text
         answer = click.edit(shown, os.environ.get("KUBE_EDITOR") or None, extension=".yaml", require_save=False) or ""
         body = "".join(line for line in answer.splitlines(True) if not line.startswith("#"))
-        if remark and body == text:
-            raise Failure("Edit cancelled, no valid changes were saved.")
-        text = body
+        is_given_up, text = remark and body == text, body
         try:
+            if is_given_up:
+                raise Failure("Edit cancelled, no valid changes were saved.")
             after = next(iter(documents(body, "the edited file")), None)
             if after is None or after == before:
                 why = "saved file was empty" if after is None else "no changes made"
@@ -34,7 +36,10 @@ async def edited(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
                 return
             await use(after)
             return
-        except (StatusError, Failure) as error:
+        except (StatusError, Failure, httpx.TransportError) as error:
             remark = "\n".join(lines(error) or ())
-            if not (sys.stdin.isatty() and sys.stdout.isatty()):
+            if is_given_up or not (sys.stdin.isatty() and sys.stdout.isatty()):
+                with NamedTemporaryFile("w", prefix="skiffctl-edit-", suffix=".yaml", delete=False) as copy:
+                    copy.write(body)
+                click.echo(f'A copy of your changes has been stored to "{copy.name}"', err=True)
                 raise

@@ -26,3 +26,16 @@ def test_a_chosen_port_is_exposed_with_its_protocols(cluster: Cluster) -> None:
         assert run(["expose", "pod/dns", f"--name={name}", "--port=53,69,80", *more]) == 0
         made = (cluster.get(f"service/{name}") or {})["spec"]["ports"]
         assert [(one["port"], one["protocol"]) for one in made] == (wanted or [(53, "UDP"), (69, "UDP"), (80, "UDP")])
+
+
+def test_edits_that_are_refused_are_kept(
+    cluster: Cluster, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster.create(pod("db"))
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    monkeypatch.setenv("KUBE_EDITOR", "sed -i s/Always/Sometimes/")
+    assert run(["edit", "pod/db"]) == 1
+    (copy,) = tmp_path.glob("*.yaml")
+    assert "restartPolicy: Sometimes" in copy.read_text()
+    assert str(copy) in capsys.readouterr().err
+    assert copy.stat().st_mode & 0o077 == 0, "it may be a Secret"

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import inspect
 import multiprocessing
-import os
 import shlex
 import subprocess
 import threading
@@ -26,9 +25,13 @@ def running(
 ) -> contextlib.AbstractContextManager[Check]:
     if inspect.iscoroutinefunction(what):
         return _in_thread(what, arguments, named)
-    if callable(what):
-        return _in_process(what, arguments, named)
-    return _command(shlex.split(what) if isinstance(what, str) else [*map(str, what)], environment)
+    if callable(what):  # a running function cannot be stopped, but its process can
+        fork = multiprocessing.get_context("fork").Process(target=what, args=arguments, kwargs=named, daemon=True)
+        fork.start()
+        return _watched(fork, "the operator", lambda: fork.exitcode, fork.join)
+    argv = shlex.split(what) if isinstance(what, str) else [*map(str, what)]
+    command = subprocess.Popen(argv, env=environment)
+    return _watched(command, argv[0], command.poll, command.wait)
 
 
 @contextlib.contextmanager
@@ -92,38 +95,19 @@ def _wait_until_ready(ready: threading.Event, ended: Future[None]) -> None:
 
 
 @contextlib.contextmanager
-def _in_process(what: Callable[..., Any], arguments: Sequence[Any], named: Mapping[str, Any]) -> Iterator[Check]:
-    """A running function cannot be stopped, but its process can."""
-    process = multiprocessing.get_context("fork").Process(target=what, args=arguments, kwargs=named, daemon=True)
-    process.start()
+def _watched(process: Any, name: str, code: Callable[[], int | None], wait: Callable[..., Any]) -> Iterator[Check]:
+    """`code` and `wait` are those of the process: subprocess and multiprocessing have different names for them."""
 
     def check() -> None:
-        if process.exitcode:
-            raise RuntimeError(f"the operator has ended with code {process.exitcode}; its traceback stands above")
+        if code():
+            raise RuntimeError(f"{name} has ended with code {code()}; what it printed stands above")
 
     try:
         yield check
         check()
     finally:
         process.terminate()
-        process.join(STOP_SECONDS)
-
-
-@contextlib.contextmanager
-def _command(argv: list[str], environment: Mapping[str, str]) -> Iterator[Check]:
-    process = subprocess.Popen(argv, env=dict(environment), cwd=os.getcwd())
-
-    def check() -> None:
-        if process.poll():
-            raise RuntimeError(f"{argv[0]} has ended with code {process.returncode}; what it printed stands above")
-
-    try:
-        yield check
-        check()
-    finally:
-        process.terminate()
-        try:
-            process.wait(STOP_SECONDS)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
+        with contextlib.suppress(subprocess.TimeoutExpired):
+            wait(STOP_SECONDS)
+        process.kill()
+        wait()

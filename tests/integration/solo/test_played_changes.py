@@ -2,6 +2,11 @@
 
 from __future__ import annotations
 
+import multiprocessing
+import os
+import signal
+from pathlib import Path
+
 import pytest
 
 from skiff.testing import Cluster, ClusterError
@@ -90,3 +95,21 @@ def test_the_cluster_outlasts_documents_that_are_no_objects(cluster: Cluster) ->
     with pytest.raises(ClusterError, match="document 1: this is no object"):
         cluster.apply("- op: remove\n  path: /spec\n")  # as in a folder for kustomize
     assert cluster.get("node/node-1")
+
+
+def test_a_function_that_ignores_the_request_to_end_is_killed(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("skiff.testing.operators.STOP_SECONDS", 0.0)
+    ours, its = multiprocessing.Pipe()
+
+    def operator() -> None:
+        signal.signal(signal.SIGTERM, signal.SIG_IGN)
+        its.send(os.getpid())
+        its.recv()
+
+    with cluster.running(operator):
+        pid = ours.recv()
+    is_left = Path(f"/proc/{pid}").exists()
+    ours.send("end")
+    assert not is_left

@@ -3,8 +3,8 @@
 import asyncio
 import logging
 from collections import Counter, deque
-from collections.abc import Awaitable, Callable
 from dataclasses import astuple
+from pathlib import Path
 from typing import Any
 
 from apimachinery import Obj
@@ -48,22 +48,17 @@ class Desk(Objects):
     """`skiff.testing` calls the public methods by name; arguments and answers are JSON."""
 
     def __init__(
-        self,
-        client: RestClient,
-        clock: ClusterClock,
-        players: Players,
-        door: Door,
-        log: RecentLog,
-        serve_metrics: Callable[[], Awaitable[None]],
+        self, client: RestClient, clock: ClusterClock, players: Players, door: Door, log: RecentLog, folder: Path
     ) -> None:
-        """`serve_metrics` starts the resource metrics API; it is called once, when a test says what pods use."""
+        """`folder` has a certificate and key for the metrics API, which starts when a test says what pods use."""
         super().__init__(client, OWNER)
         self._clock = clock
         self._players = players
         self._door = door
         self._chaos: list[int] = []
         self._log = log
-        self._serve_metrics: Callable[[], Awaitable[None]] | None = serve_metrics
+        self._folder = folder
+        self._has_metrics = False
 
     async def _rest(self) -> None:
         await cluster_loop().rest()
@@ -128,9 +123,11 @@ class Desk(Objects):
             except ValueError as error:
                 raise ObjectRefused(f"{name}: {script[name]!r}: {error}") from None
         self._players.follow(fates.ScriptRule(pods, script))
-        if used and self._serve_metrics is not None:
-            serve, self._serve_metrics = self._serve_metrics, None
-            await serve()
+        if used and not self._has_metrics:
+            from solo import usage  # few tests need it
+
+            self._has_metrics = True
+            await usage.serve(self._players, self._client, self._clock, self._folder)
 
     # Clients from outside
 

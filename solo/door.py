@@ -151,7 +151,7 @@ class Door:
             await asyncio.sleep(trouble.seconds)
             if trouble.code == 0:
                 self.requests.append(one)
-                self._break(cycle)
+                self.break_connections(cycle)
                 return
         answer = scope["extensions"]["skiff.answer"] = NotedResponse(self, one, cycle, "dryRun" in head.query)
         if trouble is not None and trouble.code:
@@ -193,16 +193,12 @@ class Door:
         self.troubles.append(trouble)
         for one, cycle in list(self._watches):
             if trouble.code is not None and trouble.meets(one):
-                self._break(cycle)
+                self.break_connections(cycle)
 
-    def break_connections(self) -> None:
+    def break_connections(self, cycle: Any = None) -> None:
+        """All of them, or only that of one request."""
         for connection in list(self.connections):
-            if isinstance(connection, ServiceProtocol):
-                connection.abandon()
-
-    def _break(self, cycle: Any) -> None:
-        for connection in list(self.connections):
-            if isinstance(connection, ServiceProtocol) and connection.cycle is cycle:
+            if isinstance(connection, ServiceProtocol) and (cycle is None or connection.cycle is cycle):
                 connection.abandon()
 
 

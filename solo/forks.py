@@ -39,11 +39,10 @@ from solo.wires import ClusterLoop
 if TYPE_CHECKING:
     import httpx
 
-    from solo import kubelets, usage
+    from solo import kubelets
 else:
     httpx = lazily("httpx")
     kubelets = lazily("solo.kubelets")
-    usage = lazily("solo.usage")
 
 #: A test may apply large files.
 LONGEST_LINE = 64 * 1024 * 1024
@@ -73,15 +72,7 @@ class Original:
         await self.plane.start()
         client = self.plane.client("system:solo")
         players = await play(self.loop, client, self.clock, 1, self.plane.folder)
-        folder = self.plane.folder
-        self.desk = Desk(
-            client,
-            self.clock,
-            players,
-            self.plane.door,
-            self.log,
-            lambda: usage.serve(players, client, self.clock, folder, ADDRESS),
-        )
+        self.desk = Desk(client, self.clock, players, self.plane.door, self.log, self.plane.folder)
         await self.desk.learn()
         await self.loop.rest()
 

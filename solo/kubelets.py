@@ -122,13 +122,10 @@ class Kubelets:
         answer = self._players.script(pod).answer(ticket.command) if pod is not None else None
         if isinstance(answer, int):
             return answer
-        if answer is None:
-            write, text = (
-                channels.stderr or channels.stdout,
-                f"{ticket.command[0]}: this node is played, and has no answer to this\n",
-            )
-        else:
-            write, text = channels.stdout, answer
+        write, text = channels.stdout, answer
+        if text is None:
+            write = channels.stderr or write
+            text = f"{ticket.command[0]}: this node is played, and has no answer to this\n"
         if write is not None:
             await write(text.encode())
         return NO_ANSWER if answer is None else 0

@@ -141,14 +141,9 @@ class Players:
             if order in node_folders.ORDERS:
                 is_made = order == node_folders.MAKE
                 answer = node_folders.made(f"/played/{volume}") if is_made else node_folders.GONE
-                spawn(self._answer(new.metadata.name, volume, answer), f"volume {volume}")
-
-    async def _answer(self, node: str, volume: str, answer: str) -> None:
-        change = {"metadata": {"annotations": {node_folders.PREFIX + volume: answer}}}
-        try:
-            await self._client.patch(f"/api/v1/nodes/{node}/status", change, MERGE)
-        except StatusError as error:
-            log.warning("volume %s on node %s: %s", volume, node, error)
+                change = {"metadata": {"annotations": {node_folders.PREFIX + volume: answer}}}
+                path = f"/api/v1/nodes/{new.metadata.name}/status"
+                spawn(self._write(self._client.patch, path, change, MERGE), f"volume {volume}")
 
     # Pods
 
@@ -259,25 +254,25 @@ class Players:
             life.kill(self._clock.now())
             await self._report(life)
         condition = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}
-        await self._write(pod, self._client.delete, pod.metadata.path(PODS), condition)
+        await self._write(self._client.delete, pod.metadata.path(PODS), condition)
 
     async def _report(self, life: Life) -> bool:
         meta = life.pod.metadata
         change = {"metadata": {"uid": meta.uid}, "status": life.status(timestamps.format(self._clock.now()))}
-        return await self._write(life.pod, self._client.patch, f"{meta.path(PODS)}/status", change)
+        return await self._write(self._client.patch, f"{meta.path(PODS)}/status", change)
 
     async def _until_heard(self, pod: fates.Pod) -> None:
         while pod.spec.nodeName in self._silent:
             await self._clock.sleep(self._beat_seconds)
 
-    async def _write(self, pod: fates.Pod, request: Callable[..., Awaitable[Any]], *arguments: Any) -> bool:
-        """Returns False if it is refused, which is normal for a pod that has just gone."""
+    async def _write(self, request: Callable[..., Awaitable[Any]], path: str, *arguments: Any) -> bool:
+        """Returns False if it is refused, which is normal for an object that has just gone."""
         async with self._slots:
             try:
-                await request(*arguments)
+                await request(path, *arguments)
             except failures() as error:
                 if not (isinstance(error, StatusError) and error.code in (404, 409)):
-                    log.warning("pod %s: %s", pod.metadata.key, error)
+                    log.warning("%s: %s", path, error)
                 return False
         return True
 

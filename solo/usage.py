@@ -16,6 +16,7 @@ from serving.health import HealthApp
 from serving.host import HttpsServer
 from solo import fates
 from solo.players import Players
+from solo.pod_ports import ADDRESS
 
 #: metrics-server's default: the time over which usage is averaged.
 WINDOW_SECONDS = 15.0
@@ -55,13 +56,13 @@ def _sum(pods: Mapping[tuple[str, str], Mapping[str, Use]], now: float) -> Use:
     return Use(now, WINDOW_SECONDS, sum(use.cpu for use in uses), sum(use.memory for use in uses))
 
 
-async def serve(players: Players, client: RestClient, clock: Clock, folder: Path, address: str) -> None:
+async def serve(players: Players, client: RestClient, clock: Clock, folder: Path) -> None:
     """Opens the API's port, and returns when the apiserver forwards requests to it.
 
     `folder` has the server's certificate and key.
     """
     app = HealthApp(api=ResourceMetricsApi(client, PlayedUse(players, clock)))
-    server = HttpsServer(app, address, 0, folder / "server.crt", folder / "server.key", clock=clock)
+    server = HttpsServer(app, ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=clock)
     await server.start()
     service = {"metadata": {"name": SERVICE}, "spec": {"type": "ExternalName", "externalName": "localhost"}}
     await client.create("/api/v1/namespaces/kube-system/services", service)

@@ -68,8 +68,8 @@ class ClusterLoop(asyncio.SelectorEventLoop):
             return await super().create_connection(protocol_factory, host, port, **more)
         client, server = End(self, protocol_factory()), End(self, offered())
         client.peer, server.peer = server, client
-        server.begin()
-        client.begin()
+        for end in (server, client):
+            end.get_protocol().connection_made(end)
         return client, client.get_protocol()
 
     def _new_selector(self) -> _Selector:
@@ -162,9 +162,6 @@ class End(asyncio.Transport):
         self._is_reading = True
         self._is_due = False
         self._is_closing = self._has_ended = self._peer_is_paused = False
-
-    def begin(self) -> None:
-        self._protocol.connection_made(self)
 
     # Writing
 

@@ -350,10 +350,8 @@ def _read(what: str | Path | Obj) -> list[tuple[str, str | Obj]]:
     if isinstance(what, dict) or (isinstance(what, str) and ("\n" in what or what.lstrip().startswith("{"))):
         return [("", what)]
     path = Path(what)
-    if path.is_dir():
-        files = sorted(file for file in path.rglob("*") if file.suffix in (".yaml", ".yml", ".json"))
-        return [(str(file), file.read_text()) for file in files]
-    return [(str(path), path.read_text())]
+    below = sorted(file for file in path.rglob("*") if file.suffix in (".yaml", ".yml", ".json"))
+    return [(str(file), file.read_text()) for file in (below if path.is_dir() else [path])]
 
 
 def _judge(wish: str | Callable[[Obj], Any]) -> Callable[[Obj | None], bool]:

@@ -60,9 +60,8 @@ def _in_thread(what: Callable[..., Any], arguments: Sequence[Any], named: Mappin
 
     def run() -> None:
         try:
-            asyncio.run(work())
-            ended.set_result(None)
-        except asyncio.CancelledError:
+            with contextlib.suppress(asyncio.CancelledError):
+                asyncio.run(work())
             ended.set_result(None)
         except BaseException as error:  # noqa: BLE001 - the test's thread raises it
             ended.set_exception(error)

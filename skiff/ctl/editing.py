@@ -10,6 +10,7 @@ import click
 import httpx
 
 from apimachinery import Obj
+from apimachinery.alike import same
 from apimachinery.errors import StatusError
 from skiff.ctl.failures import Failure, lines
 from skiff.ctl.manifests import documents
@@ -30,7 +31,7 @@ async def edited(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
             if is_given_up:
                 raise Failure("Edit cancelled, no valid changes were saved.")
             after = next(iter(documents(body, "the edited file")), None)
-            if after is None or after == before:
+            if after is None or same(after, before):
                 why = "saved file was empty" if after is None else "no changes made"
                 click.echo(f"Edit cancelled, {why}.", err=True)
                 return

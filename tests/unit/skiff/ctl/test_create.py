@@ -102,3 +102,12 @@ def test_a_certificate_and_its_key_may_come_through_pipes(capsys: pytest.Capture
     assert capsys.readouterr().err.count("are not the PEM files") == 2
     for end in ends:
         os.close(end)
+
+
+def test_an_edit_from_one_to_true_is_a_change(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (tmp_path / "map.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, immutable: 1}")
+    monkeypatch.setenv("KUBE_EDITOR", "sed -i /immutable/s/1/true/")
+    assert run(["create", "--edit", "-f", str(tmp_path / "map.yaml"), "--dry-run=client", "-o", "yaml"]) == 0
+    assert "immutable: true" in capsys.readouterr().out

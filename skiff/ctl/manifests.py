@@ -23,6 +23,7 @@ def load(
     kustomize: str = "",
     selector: str = "",
     failures: Failures | None = None,
+    may_be_none: bool = False,
 ) -> list[tuple[str, dict[str, Any]]]:
     """The objects with these labels, each after its file and document. Raises Failure if there is none, or something
     that is not an object; `failures` can take this, and the others are read.
@@ -43,7 +44,7 @@ def load(
 
         wanted = parse_labels(selector)
         found = [one for one in found if wanted.matches((one[1].get("metadata") or {}).get("labels"))]
-    if not found and not (failures and failures.met):
+    if not found and not may_be_none and not (failures and failures.met):
         raise Failure("no objects passed to " + (click.get_current_context().info_name or "this command"))
     return found
 

@@ -186,17 +186,17 @@ async def at(session: Session, obj: Obj, is_new: bool = False) -> ObjectTarget:
     return ObjectTarget(type_, place, str(metadata.get("name") or ""))
 
 
-def manifests(session: Session, given: Mapping[str, Any]) -> list[tuple[str, Obj]]:
+def manifests(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[tuple[str, Obj]]:
     """The objects in the files that the flags name; what is wrong with single ones is told."""
     selector = given.get("selector", "")
-    return load(given["filename"], given["recursive"], given["kustomize"], selector, session.failures)
+    return load(given["filename"], given["recursive"], given["kustomize"], selector, session.failures, may_be_none)
 
 
-async def named(session: Session, given: Mapping[str, Any]) -> list[ObjectTarget]:
+async def named(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
     """What files or words name; one without a name stands for all objects of its type."""
     if given.get("filename") or given.get("kustomize"):
         found = []
-        for place, obj in manifests(session, given):
+        for place, obj in manifests(session, given, may_be_none):
             with session.failures.at(place):
                 found.append(await at(session, obj))
         return found
@@ -205,7 +205,7 @@ async def named(session: Session, given: Mapping[str, Any]) -> list[ObjectTarget
 
 async def chosen(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
     """The objects by name, file, label, or all. Raises Failure if none of these is given."""
-    found = await named(session, given)
+    found = await named(session, given, may_be_none)
     if given.get("filename") or given.get("kustomize"):
         return found
     selectors = given.get("selector", ""), given.get("field_selector", "")

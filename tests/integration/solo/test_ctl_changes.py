@@ -39,3 +39,12 @@ def test_edits_that_are_refused_are_kept(
     assert "restartPolicy: Sometimes" in copy.read_text()
     assert str(copy) in capsys.readouterr().err
     assert copy.stat().st_mode & 0o077 == 0, "it may be a Secret"
+
+
+def test_deleting_nothing_of_a_file_is_no_error(
+    cluster: Cluster, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    file = tmp_path / "map.yaml"
+    file.write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
+    assert [run([verb, "-f", str(file), "-l", "app=other"]) for verb in ("apply", "delete")] == [1, 0]
+    assert capsys.readouterr().out == "No resources found\n"

@@ -207,7 +207,8 @@ def _failed(budget: Budget, owner: OwnerKind, message: str, now: float) -> Plan:
 
 
 def _marked(budget: Budget, status: str, reason: str, message: str, generation: int, now: float) -> list[Condition]:
-    mark = Condition("DisruptionAllowed", status, reason, message, observedGeneration=generation)
+    # The server drops a generation of 0, and the condition would seem to be new each time.
+    mark = Condition("DisruptionAllowed", status, reason, message, observedGeneration=generation or None)
     return set_condition(budget.status.conditions, mark, now)
 
 

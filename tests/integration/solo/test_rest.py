@@ -138,3 +138,11 @@ def test_at_rest_nobody_writes(cluster: Cluster) -> None:
     assert 0 < done.pop("POST pods/") < 30, "refused pods are tried again after longer and longer pauses"
     del done["DELETE configmaps/"]  # the namespace asks again, as upstream's do
     assert not done
+
+
+def test_a_budget_of_unknown_size_says_so_once(cluster: Cluster) -> None:
+    cluster.apply(MORE)
+    cluster.advance(minutes=1)
+    before = writes(cluster)
+    cluster.advance(minutes=2)
+    assert "PATCH poddisruptionbudgets/status" not in writes(cluster) - before

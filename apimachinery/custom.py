@@ -4,7 +4,6 @@ from collections.abc import Callable, Coroutine, Mapping, Sequence
 from typing import Any, Protocol
 
 from apimachinery import Obj
-from apimachinery.resources import ResourceInfo
 from apimachinery.scale_paths import ScalePaths
 from apimachinery.schema.nodes import Field, Findings
 
@@ -35,7 +34,7 @@ class CustomKind(Protocol):
     @property
     def versions(self) -> "Mapping[str, CustomKind]": ...
     @property
-    def resources(self) -> Sequence[ResourceInfo]: ...
+    def resources(self) -> Sequence[Any]: ...  # of ResourceInfo, which imports this module
     @property
     def terminating(self) -> bool: ...
     @property

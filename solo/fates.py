@@ -11,7 +11,7 @@ import msgspec
 
 from apimachinery.quantity import Quantity
 from apimachinery.selectors import Selector
-from kubeclient.views import Meta
+from kubeclient.views import Condition, Meta
 
 Value = TypeVar("Value")
 #: A pod's annotation with one of FATES. Without it, pods of Jobs complete, and all others run.
@@ -44,18 +44,27 @@ class Spec(msgspec.Struct):
     containers: list[Container] = []
     initContainers: list[Container] = []
     restartPolicy: str = "Always"
+    readinessGates: list[dict[str, str]] = []
+    activeDeadlineSeconds: int | None = None
 
 
 class Status(msgspec.Struct):
     phase: str = ""
     startTime: str = ""
     podIP: str = ""
+    conditions: list[Condition] = []
 
 
 class Pod(msgspec.Struct):
     metadata: Meta
     spec: Spec
     status: Status = msgspec.field(default_factory=Status)
+
+    @property
+    def closed_gates(self) -> list[str]:
+        """The types of the conditions that others have to make True before the pod is Ready."""
+        gates = [one["conditionType"] for one in self.spec.readinessGates]
+        return [gate for gate in gates if not any((c.type, c.status) == (gate, "True") for c in self.status.conditions)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -15,6 +15,10 @@ PULL_STATUS_SECONDS = 3.0
 KILLED = 137
 #: The phases in which nothing starts again.
 ENDED = ("Succeeded", "Failed")
+PAST_DEADLINE = {
+    "reason": "DeadlineExceeded",
+    "message": "Pod was active on the node longer than the specified deadline",
+}
 
 
 @dataclass(slots=True)
@@ -43,8 +47,10 @@ class Life:
     since: dict[str, tuple[str, str]] = field(default_factory=dict)
     #: What `toolbox.py` knows of the pod.
     known: Obj = field(default_factory=dict)
-    #: Reason and message if the node has evicted the pod.
-    evicted: Obj = field(default_factory=dict)
+    #: When the node first played the pod; its deadline counts from then.
+    taken_at: float = 0.0
+    #: Reason and message if the node has ended the pod.
+    verdict: Obj = field(default_factory=dict)
 
     @property
     def runs(self) -> bool:
@@ -52,8 +58,15 @@ class Life:
 
     def go_on(self, script: Script, now: float) -> float | None:
         """Does what is due. Returns the seconds until there is more to do; None if nothing will happen by itself."""
-        if self.phase in ENDED:
-            return None
+        self.taken_at, limit = self.taken_at or now, self.pod.spec.activeDeadlineSeconds
+        left = self.taken_at + limit - now if limit else None
+        if left is not None and left <= 0 and self.phase not in ENDED:
+            self.kill(now)
+            self.verdict = PAST_DEADLINE
+        due = None if self.phase in ENDED else self._follow(script, now)
+        return None if self.phase in ENDED else min((one for one in (due, left) if one is not None), default=None)
+
+    def _follow(self, script: Script, now: float) -> float | None:
         if self.phase == "Pending" and script.fate == "Pending":
             if not script.why:
                 return None
@@ -95,8 +108,8 @@ class Life:
     def events(self) -> list[tuple[str, str, str]]:
         """What a kubelet records of the present trouble: type, reason and message."""
         container, waiting = self.pod.spec.containers[0], self.state.get("waiting")
-        if self.evicted:
-            return [("Warning", self.evicted["reason"], self.evicted["message"])]
+        if verdict := self.verdict:
+            return [("Normal" if verdict is PAST_DEADLINE else "Warning", verdict["reason"], verdict["message"])]
         if waiting is None:
             why = self.known.get("why", "the test wants it")
             is_unhealthy = self.runs and not self.is_ready
@@ -127,7 +140,7 @@ class Life:
         if script.is_final or policy == "Never" or (policy == "OnFailure" and not code):
             self.phase, self.state = "Failed" if code or script.fate == "Failed" else "Succeeded", ended
             if script.fate == "Evicted":
-                self.evicted = {"reason": "Evicted", "message": "The node was low on resource: memory. "}
+                self.verdict = {"reason": "Evicted", "message": "The node was low on resource: memory. "}
             return None
         delay = self.backoff.delay("", now)
         self.backoff.next("", now, now + delay)
@@ -145,7 +158,7 @@ class Life:
         """A strategic merge patch of the pod's status."""
         self.seen_at = self.seen_at or now
         found: Obj = {"phase": self.phase, "conditions": self._conditions(now), "startTime": self.seen_at}
-        found |= self.evicted
+        found |= self.verdict
         found |= {"podIP": self.ip, "podIPs": [{"ip": self.ip}]}
         found["containerStatuses"] = [
             self._container(one) for one in sorted(self.pod.spec.containers, key=attrgetter("name"))
@@ -163,19 +176,21 @@ class Life:
         message = f"containers with unready status: [{names}]" if reason == "ContainersNotReady" else None
         # Conditions merge by type: without null, the earlier reason would stay.
         why = {"reason": None, "message": None} if self.is_ready else {"reason": reason, "message": message}
+        closed = ", ".join(f'readiness gate "{gate}" is not True' for gate in self.pod.closed_gates)
+        gated = {"reason": "ReadinessGatesNotReady", "message": closed} if closed and self.is_ready else why
         found = []
         for kind, is_true, more in (
             ("PodReadyToStartContainers", self.phase not in ENDED, {}),
             ("Initialized", True, {}),
             ("ContainersReady", self.is_ready, why),
-            ("Ready", self.is_ready, why),
+            ("Ready", self.is_ready and not closed, gated),
         ):
             status = "True" if is_true else "False"
             if self.since.get(kind, ("",))[0] != status:
                 self.since[kind] = status, now
             found.append({"type": kind, "status": status, "lastTransitionTime": self.since[kind][1], **more})
-        if self.evicted:
-            about = {"reason": "TerminationByKubelet", "message": self.evicted["message"]}
+        if self.verdict.get("reason") == "Evicted":
+            about = {"reason": "TerminationByKubelet", "message": self.verdict["message"]}
             found.append({"type": "DisruptionTarget", "status": "True", "lastTransitionTime": now, **about})
         return found
 

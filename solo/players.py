@@ -206,8 +206,10 @@ class Players:
         elif life is None and new.status.phase in ("", "Pending"):
             life = self._lives[uid] = Life(new, fates.address(POD_NETWORK, next(self._addresses)))
             self._play(life)
-        elif life is not None and old is not None and self.script(old) != self.script(new):
-            self._play(life)
+        elif life is not None and old is not None:
+            before, now = ((self.script(one), one.closed_gates, one.spec.activeDeadlineSeconds) for one in (old, new))
+            if before != now:
+                self._play(life)
 
     def _stop(self, uid: str) -> None:
         if (acting := self._acting.pop(uid, None)) is not None:

@@ -113,3 +113,37 @@ def test_a_function_that_ignores_the_request_to_end_is_killed(
     is_left = Path(f"/proc/{pid}").exists()
     ours.send("end")
     assert not is_left
+
+
+def conditions(cluster: Cluster, what: str) -> dict[str, tuple[str, str]]:
+    cluster.settle()
+    shown = (cluster.get(what) or {})["status"]["conditions"]
+    return {one["type"]: (one["status"], one.get("reason", "")) for one in shown}
+
+
+def test_a_pod_is_ready_only_while_its_gate_is_open(cluster: Cluster) -> None:
+    gated = pod("web")
+    gated["spec"]["readinessGates"] = [{"conditionType": "example.org/registered"}]
+    cluster.create(gated)
+    shown = conditions(cluster, "pod/web")
+    assert (shown["ContainersReady"], shown["Ready"]) == (("True", ""), ("False", "ReadinessGatesNotReady"))
+    for status in ("True", "False"):
+        present = (cluster.get("pod/web") or {})["status"]["conditions"]
+        others = [one for one in present if one["type"] != "example.org/registered"]
+        gate = {"type": "example.org/registered", "status": status}
+        cluster.patch("pod/web", {"status": {"conditions": [*others, gate]}}, "status")
+        assert conditions(cluster, "pod/web")["Ready"][0] == status
+
+
+@pytest.mark.parametrize("is_given_later", [False, True])
+def test_a_pod_fails_at_its_deadline(cluster: Cluster, is_given_later: bool) -> None:
+    limited = pod("web")
+    limited["spec"]["activeDeadlineSeconds"] = None if is_given_later else 600
+    cluster.create(limited)
+    cluster.advance(minutes=9)
+    cluster.patch("pod/web", {"spec": {"activeDeadlineSeconds": 600}})
+    assert phase(cluster, "pod/web") == "Running"
+    cluster.advance(minutes=2)
+    status = (cluster.get("pod/web") or {})["status"]
+    assert (status["phase"], status["reason"]) == ("Failed", "DeadlineExceeded")
+    assert "DisruptionTarget" not in conditions(cluster, "pod/web")

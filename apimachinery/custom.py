@@ -34,7 +34,7 @@ class CustomKind(Protocol):
     @property
     def versions(self) -> "Mapping[str, CustomKind]": ...
     @property
-    def resources(self) -> Sequence[Any]: ...  # of ResourceInfo, which imports this module
+    def resources(self) -> Sequence[Any]: ...  # each is a ResourceInfo, whose module imports this one
     @property
     def terminating(self) -> bool: ...
     @property

@@ -366,7 +366,7 @@ class TestResourceQuota:
     async def test_many_at_once_do_not_spoil_each_others_writes(
         self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        """Of writes that overlap, the store takes one; all others are made again, and again."""
+        """Among writes that overlap, the store takes one; all others are made again, and again."""
         self.quota(objects, {"count/configmaps": "20"})
         tries = 0
 

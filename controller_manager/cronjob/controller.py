@@ -97,6 +97,7 @@ class _Round:
             again = owed.again
             # The Job is there already if the status could not be written after its creation.
             made = {job.metadata.name for job in self.children if job.metadata.deletionTimestamp is None}
+            made -= {job.name for job in found.status.active}
             if owed.at is not None and (self._name(owed.at) in made or self._may_start(owed.at)):
                 work = [] if self._name(owed.at) in made else self._start(owed.at)
                 self.status = msgspec.structs.replace(self.status, lastScheduleTime=timestamps.format(owed.at))

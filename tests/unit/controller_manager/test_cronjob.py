@@ -267,3 +267,13 @@ def test_old_jobs_go_although_the_next_one_is_refused() -> None:
     crons.change(CRONS, "report", successfulJobsHistoryLimit=0)
     crons.round()
     assert not crons.all(JOBS)
+
+
+def test_a_time_that_somebody_sets_back_stays_while_its_job_is_active() -> None:
+    """As with upstream 1.36."""
+    crons = Crons()
+    crons.round()
+    earlier = {**crons.state, "lastScheduleTime": "2027-01-15T07:00:00Z"}
+    crons.put(CRONS, {**crons.objects[CRONS, "report"], "status": earlier})
+    crons.round()
+    assert crons.state == earlier

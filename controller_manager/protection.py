@@ -36,23 +36,17 @@ class ClaimProtectionController(Controller):
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._claims.add_key_handler(enqueue)
-
-        def on_pod(old: Pod | None, new: Pod | None) -> None:
-            if old is None or new is None or new.metadata.uid != old.metadata.uid or new.is_terminal or _is_over(new):
-                for pod in filter(None, (old, new)):
-                    for key in claims_of(pod):
-                        enqueue(key)
-
-        self._pods.add_handler(on_pod)
+        self._pods.add_key_handler(enqueue, claims_of, _stage)
 
     async def prepare(self, key: str) -> None:
         """Before a claim goes, the apiserver is asked for its users: the watch may be late."""
         self._used.discard(key)
         claim, known = self._claims.get(key), self._pods.indexed("claim", key)
-        if claim is None or claim.metadata.deletionTimestamp is None or any(map(_uses, known)):
+        if claim is None or claim.metadata.deletionTimestamp is None or _is_held(claim.metadata, known):
             return
         answer = await self._client.get_bytes(f"/api/v1/namespaces/{claim.metadata.namespace}/pods")
-        if any(key in claims_of(pod) and _uses(pod) for pod in msgspec.json.decode(answer, type=Listed[Pod]).items):
+        pods = msgspec.json.decode(answer, type=Listed[Pod]).items
+        if _is_held(claim.metadata, [pod for pod in pods if key in claims_of(pod)]):
             self._used.add(key)
 
     def reconcile(self, key: str, now: float) -> Plan:
@@ -60,8 +54,7 @@ class ClaimProtectionController(Controller):
         if claim is None:
             return NOTHING
         pods, meta = self._pods.indexed("claim", key), claim.metadata
-        in_use = any(map(_uses, pods)) or key in self._used
-        plan = _protect(meta, claim.path, CLAIM_FINALIZER, in_use)
+        plan = _protect(meta, claim.path, CLAIM_FINALIZER, _is_held(meta, pods) or key in self._used)
         status = str(all(pod.is_terminal for pod in pods))
         known = any((one.type, one.status) == ("Unused", status) for one in claim.status.conditions)
         if known or meta.deletionTimestamp is not None or claim.status.phase != "Bound":
@@ -126,14 +119,21 @@ def claims_of(pod: Pod) -> list[str]:
     return [f"{pod.metadata.namespace}/{name}" for name in names]
 
 
-def _uses(pod: Pod) -> bool:
-    return bool(pod.spec.nodeName) and not _is_over(pod)
+def _stage(pod: Pod) -> tuple[object, ...]:
+    return pod.metadata.uid, pod.is_terminal, pod.metadata.deletionGracePeriodSeconds
 
 
-def _is_over(pod: Pod) -> bool:
-    """Whether the pod has finished and its kubelet has cleaned up, so that only the object is left."""
-    meta = pod.metadata
-    return pod.is_terminal and meta.deletionTimestamp is not None and meta.deletionGracePeriodSeconds == 0
+def _is_held(claim: Meta, pods: list[Pod]) -> bool:
+    return any(_holds(pod, claim) for pod in pods if pod.spec.nodeName)
+
+
+def _holds(pod: Pod, claim: Meta) -> bool:
+    """The grace period of a pod is 0 when its kubelet has cleaned up, or when it was deleted by force."""
+    is_left = pod.metadata.deletionGracePeriodSeconds == 0
+    if any(v.persistentVolumeClaim and v.persistentVolumeClaim.claimName == claim.name for v in pod.spec.volumes):
+        return not (is_left and pod.is_terminal)
+    # The pod may wait for the end of an ephemeral claim: of its own, or of that of an earlier pod of its name.
+    return not is_left and claim.controller is not None and claim.controller.uid == pod.metadata.uid
 
 
 def _protect(meta: Meta, path: str, finalizer: str, in_use: bool) -> Plan:

@@ -9,7 +9,7 @@ from controller_manager.protection import (
 )
 from kubeclient.agreements.volumes import ATTRIBUTES_CLASSES
 from kubeclient.plan import Plan
-from tests.unit.controller_manager.caches import NOW, THEN, Caches, patches, pod
+from tests.unit.controller_manager.caches import NOW, THEN, Caches, owner, patches, pod
 
 CLAIMS = "/api/v1/persistentvolumeclaims"
 VOLUMES = "/api/v1/persistentvolumes"
@@ -120,3 +120,38 @@ def test_a_class_of_attributes_stays_while_a_claim_or_a_volume_has_it() -> None:
     assert keys == ["fast"]
     (patch,) = patches(controller.reconcile("fast", NOW))
     assert patch.body["metadata"]["$deleteFromPrimitiveList/finalizers"] == finalizers
+
+
+EPHEMERAL = {"volumes": [{"name": "tmp", "ephemeral": {}}]}
+
+
+def with_ephemeral_claim() -> tuple[Caches, ClaimProtectionController]:
+    """The claim of the pod `web`, as the garbage collector leaves it."""
+    caches = Caches()
+    meta = {"name": "web-tmp", "namespace": "x", "ownerReferences": [owner("Pod", "web", "v1")], **HELD, **GOING}
+    caches.put(CLAIMS, {"metadata": meta})
+    return caches, ClaimProtectionController(caches.informers, caches.api.client())
+
+
+def test_a_pod_that_is_deleted_by_force_lets_its_ephemeral_claim_go() -> None:
+    """With `--cascade=foreground` the pod waits for the claim, and a dead node never reports its end."""
+    caches, controller = with_ephemeral_claim()
+    keys: list[str] = []
+    controller.watch(keys.append)
+    caches.put(PODS, pod("web", spec=EPHEMERAL, meta={**GOING, "deletionGracePeriodSeconds": 30}))
+    assert controller.reconcile("x/web-tmp", NOW).is_empty
+    keys.clear()
+    forced = {**GOING, "deletionGracePeriodSeconds": 0}
+    caches.put(PODS, pod("web", spec=EPHEMERAL, meta=forced))
+    assert patches(controller.reconcile("x/web-tmp", NOW))
+    assert keys == ["x/web-tmp"]
+    assert after({**HELD, **GOING}, user(meta=forced)).is_empty, "other claims wait until the pod is gone"
+
+
+async def test_a_pod_does_not_hold_the_ephemeral_claim_of_an_earlier_pod_of_its_name() -> None:
+    """It names its node itself, and waits for a claim of its own under the same name."""
+    caches, controller = with_ephemeral_claim()
+    later = caches.put(PODS, pod("web", phase="Pending", spec=EPHEMERAL, meta={"uid": "later"}))
+    caches.api.put("/api/v1/namespaces/x/pods/web", later)
+    await controller.prepare("x/web-tmp")
+    assert patches(controller.reconcile("x/web-tmp", NOW))

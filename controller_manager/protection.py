@@ -53,8 +53,10 @@ class ClaimProtectionController(Controller):
         claim = self._claims.get(key)
         if claim is None:
             return NOTHING
+        if key in self._used:  # a broken watch may miss the whole life of that pod
+            return Plan(requeue_after=10.0)
         pods, meta = self._pods.indexed("claim", key), claim.metadata
-        plan = _protect(meta, claim.path, CLAIM_FINALIZER, _is_held(meta, pods) or key in self._used)
+        plan = _protect(meta, claim.path, CLAIM_FINALIZER, _is_held(meta, pods))
         status = str(all(pod.is_terminal for pod in pods))
         known = any((one.type, one.status) == ("Unused", status) for one in claim.status.conditions)
         if known or meta.deletionTimestamp is not None or claim.status.phase != "Bound":

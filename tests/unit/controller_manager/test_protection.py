@@ -155,3 +155,13 @@ async def test_a_pod_does_not_hold_the_ephemeral_claim_of_an_earlier_pod_of_its_
     caches.api.put("/api/v1/namespaces/x/pods/web", later)
     await controller.prepare("x/web-tmp")
     assert patches(controller.reconcile("x/web-tmp", NOW))
+
+
+async def test_a_claim_goes_although_the_watch_never_shows_its_last_pod() -> None:
+    """The pod came and went while the watch was broken."""
+    caches = Caches()
+    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    caches.put(CLAIMS, {"metadata": {"name": "data", "namespace": "x", **HELD, **GOING}})
+    caches.api.put("/api/v1/namespaces/x/pods/user", user())
+    await controller.prepare("x/data")
+    assert controller.reconcile("x/data", NOW).requeue_after

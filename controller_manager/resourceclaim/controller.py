@@ -45,15 +45,13 @@ class ResourceClaimController(Controller):
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_pod(old: Pod | None, new: Pod | None) -> None:
-            pod = new or old
-            if pod is None or not (pod.spec.resourceClaims or pod.status.extendedResourceClaimStatus):
-                return
-            if new is not None:
-                enqueue(_POD + new.metadata.key)
-            else:
-                self._deleted.append(pod.metadata.uid)
-            if new is None or _is_done(new):
-                for key in claim_keys(pod):
+            # After a broken watch, a later pod of the same name may be all that tells of a deletion.
+            if old is not None and _has_claims(old) and (new is None or new.metadata.uid != old.metadata.uid):
+                self._deleted.append(old.metadata.uid)
+                for key in claim_keys(old):
+                    enqueue(key)
+            if new is not None and _has_claims(new):
+                for key in claim_keys(new) if _is_done(new) else [_POD + new.metadata.key]:
                     enqueue(key)
 
         def with_pods(claim: devices.ResourceClaim) -> list[str]:
@@ -177,6 +175,10 @@ class ResourceClaimController(Controller):
             return True
         del self._missing[consumer.uid]
         return False
+
+
+def _has_claims(pod: Pod) -> bool:
+    return bool(pod.spec.resourceClaims or pod.status.extendedResourceClaimStatus)
 
 
 def _is_done(pod: Pod) -> bool:

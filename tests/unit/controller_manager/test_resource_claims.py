@@ -166,3 +166,17 @@ def test_a_pod_that_is_deleted_before_it_runs_leaves_its_claim() -> None:
     world.add_claim("c", "p")
     world.settle("x/c", run=False)
     assert not world.status(CLAIMS, "c").get("allocation")
+
+
+def test_a_user_that_was_replaced_while_the_watch_was_broken_gives_its_devices_back() -> None:
+    """The next list shows only a change of the pod."""
+    world = Claims()
+    world.add_pod("p", "n1", resourceClaimName="c")
+    world.add_claim("c", "p")
+    woken: list[str] = []
+    world.controller.watch(woken.append)
+    woken.clear()
+    world.put(PODS, pod("p", meta={"uid": "later"}))
+    for key in list(woken):
+        world.step(key)
+    assert not world.status(CLAIMS, "c").get("allocation")

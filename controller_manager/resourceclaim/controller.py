@@ -141,17 +141,17 @@ class ResourceClaimController(Controller):
     def _tidy(self, claim: devices.ResourceClaim, now: float) -> Plan:
         meta, status = claim.metadata, claim.status
         users = [consumer for consumer in status.reservedFor if self._uses(consumer, meta, now)]
-        if len(users) < len(status.reservedFor):
-            body = {"reservedFor": to_builtins(users)} if users else FREE
+        is_ours = devices.FINALIZER in meta.finalizers  # otherwise somebody else has given the devices
+        is_ending = is_ours and not users and meta.deletionTimestamp is not None
+        if len(users) < len(status.reservedFor) or (is_ending and status.allocation is not None):
+            body = FREE if is_ours and not users else {"reservedFor": to_builtins(users) or None}
             return Plan([[merge_status(claim.path, body, meta.resourceVersion)]])
         if users:
             doubtful = any(user.uid in self._missing for user in users)
             return Plan(requeue_after=DOUBT_SECONDS) if doubtful else NOTHING
         actions: list[Action] = []
         # Until its deletion, a claim keeps the finalizer: the scheduler adds it before it writes an allocation.
-        if meta.deletionTimestamp is not None and devices.FINALIZER in meta.finalizers:
-            if status.allocation is not None:
-                return Plan([[merge_status(claim.path, FREE, meta.resourceVersion)]])
+        if is_ending:
             head = {"uid": meta.uid, "$deleteFromPrimitiveList/finalizers": [devices.FINALIZER]}
             actions.append(Patch(claim.path, {"metadata": head}))
         owner = meta.controller

@@ -180,3 +180,13 @@ def test_a_user_that_was_replaced_while_the_watch_was_broken_gives_its_devices_b
     for key in list(woken):
         world.step(key)
     assert not world.status(CLAIMS, "c").get("allocation")
+
+
+def test_devices_that_the_scheduler_has_not_given_stay_in_the_claim() -> None:
+    """Without the scheduler's finalizer, they are the business of whoever wrote them."""
+    world = Claims()
+    world.add_pod("p", "n1", resourceClaimName="c")
+    world.add_claim("c", "p", finalizers=[])
+    world.finish("p", "Succeeded")
+    world.settle("x/c", run=False)
+    assert world.status(CLAIMS, "c") == {"allocation": ALLOCATED}

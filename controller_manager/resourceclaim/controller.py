@@ -42,6 +42,8 @@ class ResourceClaimController(Controller):
         self._missing: dict[str, float] = {}
         #: The uids of users whose deletion was seen last.
         self._deleted: deque[str] = deque(maxlen=1000)
+        #: By key: whether the last round took the claim's devices.
+        self._freed: dict[str, bool] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_pod(old: Pod | None, new: Pod | None) -> None:
@@ -77,8 +79,8 @@ class ResourceClaimController(Controller):
             if pod is None or pod.is_terminal or pod.metadata.deletionTimestamp is not None:
                 return NOTHING
             return self._serve(pod)
-        claim = self._claims.get(key)
-        return self._tidy(claim, now) if claim is not None else NOTHING
+        claim, was_freed = self._claims.get(key), self._freed.pop(key, False)
+        return self._tidy(claim, was_freed, now) if claim is not None else NOTHING
 
     def _serve(self, pod: Pod) -> Plan:
         actions: list[Action] = []
@@ -138,21 +140,22 @@ class ResourceClaimController(Controller):
             and not claim.is_reserved_for(pod.metadata.uid)
         ]
 
-    def _tidy(self, claim: devices.ResourceClaim, now: float) -> Plan:
+    def _tidy(self, claim: devices.ResourceClaim, was_freed: bool, now: float) -> Plan:
         meta, status = claim.metadata, claim.status
         users = [consumer for consumer in status.reservedFor if self._uses(consumer, meta, now)]
         is_ours = devices.FINALIZER in meta.finalizers  # otherwise somebody else has given the devices
         is_ending = is_ours and not users and meta.deletionTimestamp is not None
         if len(users) < len(status.reservedFor) or (is_ending and status.allocation is not None):
-            body = FREE if is_ours and not users else {"reservedFor": to_builtins(users) or None}
+            self._freed[meta.key] = is_ours and not users
+            body = FREE if self._freed[meta.key] else {"reservedFor": to_builtins(users) or None}
             return Plan([[merge_status(claim.path, body, meta.resourceVersion)]])
         if users:
             doubtful = any(user.uid in self._missing for user in users)
             return Plan(requeue_after=DOUBT_SECONDS) if doubtful else NOTHING
         actions: list[Action] = []
-        # Until its deletion, a claim keeps the finalizer: the scheduler adds it before it writes an allocation.
-        if is_ending:
-            head = {"uid": meta.uid, "$deleteFromPrimitiveList/finalizers": [devices.FINALIZER]}
+        # Other claims without devices keep the finalizer: the scheduler adds it before it writes an allocation.
+        if is_ending or (was_freed and status.allocation is None):
+            head = {"resourceVersion": meta.resourceVersion, "$deleteFromPrimitiveList/finalizers": [devices.FINALIZER]}
             actions.append(Patch(claim.path, {"metadata": head}))
         owner = meta.controller
         if owner is not None and owner.kind == "Pod" and meta.deletionTimestamp is None:

@@ -80,7 +80,7 @@ def test_the_last_user_gives_the_devices_back() -> None:
     world.now = NOW + DOUBT_SECONDS
     world.settle("x/shared", run=False)
     assert not world.status(CLAIMS, "shared").get("allocation")
-    assert world.objects[CLAIMS, "shared"]["metadata"]["finalizers"] == [FINALIZER], "it may get devices at this moment"
+    assert world.objects[CLAIMS, "shared"]["metadata"]["finalizers"] == []
 
 
 def test_a_deleted_user_gives_its_devices_back_at_once() -> None:
@@ -124,8 +124,7 @@ def test_a_claim_made_for_a_pod_goes_with_its_end() -> None:
     world.add_claim("p-gpu-1", "p", ownerReferences=[owner])
     world.finish("p", "Failed")
     world.settle("x/p-gpu-1", run=False)
-    meta = world.objects[CLAIMS, "p-gpu-1"]["metadata"]
-    assert (meta["deletionTimestamp"], meta["finalizers"]) == (THEN, [])
+    assert not world.all(CLAIMS)
 
 
 def test_a_claim_for_extended_resources_goes_with_the_end_of_its_pod() -> None:
@@ -141,7 +140,7 @@ def test_a_claim_for_extended_resources_goes_with_the_end_of_its_pod() -> None:
     world.finish("p", "Succeeded")
     assert "x/made" in woken
     world.settle("x/made", run=False)
-    assert world.objects[CLAIMS, "made"]["metadata"]["deletionTimestamp"] == THEN
+    assert not world.all(CLAIMS)
 
 
 def test_a_pod_that_has_ended_gets_no_other_claim() -> None:
@@ -190,3 +189,22 @@ def test_devices_that_the_scheduler_has_not_given_stay_in_the_claim() -> None:
     world.finish("p", "Succeeded")
     world.settle("x/c", run=False)
     assert world.status(CLAIMS, "c") == {"allocation": ALLOCATED}
+
+
+def test_a_claim_keeps_the_finalizer_that_the_scheduler_adds_before_it_gives_devices() -> None:
+    world = Claims()
+    world.put(CLAIMS, {"metadata": {"name": "c", "namespace": "x", "finalizers": [FINALIZER]}, "spec": REQUESTS})
+    assert world.step("x/c").is_empty
+
+
+def test_a_freed_claim_keeps_its_finalizer_if_the_next_pod_is_faster() -> None:
+    world = Claims()
+    world.add_pod("p", "n1", resourceClaimName="c")
+    world.add_claim("c", "p")
+    world.finish("p", "Succeeded")
+    world.step("x/c")
+    late = world.controller.reconcile("x/c", NOW)
+    assert not late.is_empty
+    world.add_claim("c", "q")
+    world.carry_out(late)
+    assert world.objects[CLAIMS, "c"]["metadata"]["finalizers"] == [FINALIZER]

@@ -59,17 +59,17 @@ class NamespaceController(Syncer):
             self._left.pop(key, None)
             return None
         lasted = now - timestamps.parse_or(namespace.metadata.deletionTimestamp, now)
+        # The watch may be late: the name may belong to a new namespace by now.
+        current = await self._client.find(f"{NAMESPACES}/{key}")
+        if current is None or current["metadata"].get("uid", "") != namespace.metadata.uid:
+            return None
         remains = await self._empty_kinds(key, self._left.pop(key, []))
         if remains.is_clean:
-            # The watch may be late: the name may belong to a new namespace by now.
-            current = await self._client.find(f"{NAMESPACES}/{key}")
-            if current is None or current["metadata"].get("uid", "") != namespace.metadata.uid:
-                return None
             remains = await self._empty(key)
-            if remains.is_clean:
-                if namespace.spec.finalizers != [FINALIZER] or namespace.metadata.finalizers:
-                    current = await self._report(namespace, remains, now) or current  # people will ask why it stays
-                return await self._finalize(current, lasted)
+        if remains.is_clean:
+            if namespace.spec.finalizers != [FINALIZER] or namespace.metadata.finalizers:
+                current = await self._report(namespace, remains, now) or current  # people will ask why it stays
+            return await self._finalize(current, lasted)
         self._left[key] = remains.kinds
         await self._report(namespace, remains, now)
         # A group's server may be back at once or after days: with each attempt the time so far doubles.

@@ -158,7 +158,7 @@ async def test_only_what_was_left_is_looked_at_again_until_it_is_gone() -> None:
     assert await emptying.sync("x", NOW) == 1.0
     server.log.clear()
     assert await emptying.sync("x", NOW) == 1.0
-    assert {line for line in server.log if "status" not in line} == {"GET x/configmaps", "DELETE x/configmaps"}
+    assert {line for line in server.log if "status" not in line} == {"GET x", "GET x/configmaps", "DELETE x/configmaps"}
     server.objects = {"secrets": [named("s")]}  # appeared meanwhile
     assert await emptying.sync("x", NOW) is None
     assert not any(server.objects.values())
@@ -187,6 +187,18 @@ async def test_a_new_namespace_is_not_emptied_while_the_watch_still_shows_the_de
     server.stored["metadata"]["uid"] = "another"
     assert await controller(server).sync("x", NOW) is None
     assert (server.objects, server.finalized) == ({"configmaps": [named("c")]}, {})
+
+
+async def test_a_new_namespace_does_not_lose_the_kinds_that_were_left_in_the_deleted_one() -> None:
+    """Somebody has removed the finalizer of a namespace that was stuck, and made it again."""
+    server = Server(configmaps=[named("c", finalizers=["a/b"])])
+    server.sticky = {"configmaps"}
+    emptying = controller(server)
+    await emptying.sync("x", NOW)
+    server.objects, server.sticky = {"configmaps": [named("new")]}, set()
+    server.stored["metadata"]["uid"] = "another"
+    assert await emptying.sync("x", NOW) is None
+    assert server.objects == {"configmaps": [named("new")]}
 
 
 async def test_a_namespace_that_is_not_being_deleted_is_left_alone() -> None:

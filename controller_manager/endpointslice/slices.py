@@ -93,7 +93,7 @@ def service_of(found: EndpointSlice, manager: str = "") -> list[str]:
 
 def owner_of(found: EndpointSlice) -> str:
     """A uid. The slice goes with its owner, so it must not keep an earlier one of the same name."""
-    return next((one.uid for one in found.metadata.ownerReferences), "")
+    return next((one.uid for one in found.metadata.ownerReferences if one.controller), "")
 
 
 def identity(endpoint: Endpoint) -> tuple[str, str]:
@@ -118,6 +118,9 @@ def body(
     if found is not None:
         old = found.metadata
         meta |= {"name": old.name, "uid": old.uid, "resourceVersion": old.resourceVersion, "finalizers": old.finalizers}
+        if owner.kind == "Service":  # a mirrored slice has only what its Endpoints have
+            others = [msgspec.to_builtins(one) for one in old.ownerReferences if not one.controller]
+            meta |= {"annotations": old.annotations | notes, "ownerReferences": [*others, owner.reference()]}
     listed = [{k: v for k, v in msgspec.to_builtins(port).items() if v is not None} for port in ports]
     content = {"addressType": family, "endpoints": msgspec.to_builtins(endpoints), "ports": listed}
     return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": meta, **content}

@@ -450,3 +450,17 @@ def test_finalizers_and_owners_that_others_have_added_outlast_a_change_of_the_po
     written = [one.body["metadata"] for each in (older, controller) for one in replaces(each.reconcile("x/web", NOW))]
     assert [list(meta.get("finalizers", ())) for meta in written] == [["example.com/mine"]] * 2
     assert list(written[0]["ownerReferences"]) == owners
+
+
+def test_a_slice_keeps_the_annotations_and_owners_that_others_have_added() -> None:
+    caches, controller, _ = setting(pod("a"))
+    (made,) = creates(controller.reconcile("x/web", NOW))
+    keeper = {"apiVersion": "v1", "kind": "ConfigMap", "name": "keeper", "uid": "uid-keeper"}
+    owners = [keeper, *made.body["metadata"]["ownerReferences"]]
+    meta = {**made.body["metadata"], "name": "web-1", "annotations": {"example.com/a": "b"}, "ownerReferences": owners}
+    caches.put(SLICES, {**made.body, "metadata": meta})
+    assert controller.reconcile("x/web", NOW).is_empty
+    caches.put(PODS, pod("b", ip="10.0.0.2"))
+    (written,) = replaces(controller.reconcile("x/web", NOW))
+    assert written.body["metadata"]["annotations"]["example.com/a"] == "b"
+    assert written.body["metadata"]["ownerReferences"] == owners

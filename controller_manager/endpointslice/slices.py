@@ -121,6 +121,8 @@ def body(
         if owner.kind == "Service":  # a mirrored slice has only what its Endpoints have
             others = [msgspec.to_builtins(one) for one in old.ownerReferences if not one.controller]
             meta |= {"annotations": old.annotations | notes, "ownerReferences": [*others, owner.reference()]}
+        else:
+            del meta["generateName"]
     listed = [{k: v for k, v in msgspec.to_builtins(port).items() if v is not None} for port in ports]
     content = {"addressType": family, "endpoints": msgspec.to_builtins(endpoints), "ports": listed}
     return {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": meta, **content}

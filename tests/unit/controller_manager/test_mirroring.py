@@ -83,6 +83,7 @@ def test_a_change_is_followed_in_the_same_slice() -> None:
     mirror.settle(KEY)
     (after,) = mirror.slices
     assert after["metadata"]["name"] == before["metadata"]["name"]
+    assert "generateName" not in after["metadata"], "as with upstream"
     assert len(after["endpoints"]) == 2
     assert after["metadata"]["labels"]["team"] == "b"
 

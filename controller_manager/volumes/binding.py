@@ -27,8 +27,7 @@ def bind(volume: volumes.Volume, claim: volumes.Claim) -> Plan:
     """Reserves the volume, marks it Bound, writes its name into the claim, and marks the claim Bound; leaves out
     finished steps.
 
-    The annotation `bound-by-controller` on either object says that this controller has made the choice and may also
-    revert it.
+    The annotation `bound-by-controller` says that this controller has made the choice; on a volume, it may revert it.
     """
     reserved = reserve(volume, claim)
     return Plan([reserved, set_phase(volume, "Bound"), _name_volume(volume, claim), _claim_status(volume, claim)])

@@ -88,10 +88,6 @@ class Claims:
             return _wait(claim, Event(claim_reference(claim), "Warning", "VolumeMismatch", text))
         if reference is None or reference.names(claim):
             return bind(volume, claim)
-        if volumes.BOUND_BY_CONTROLLER in claim.metadata.annotations:
-            # Two writes of this controller have crossed; remove the name that it has written itself.
-            back = {"metadata": {"annotations": {volumes.BOUND_BY_CONTROLLER: None}}, "spec": {"volumeName": None}}
-            return Plan([[Patch(claim.path, back, MERGE)]])
         text = f'volume "{volume.metadata.name}" already bound to a different claim.'
         return _wait(claim, Event(claim_reference(claim), "Warning", "FailedBinding", text))
 

@@ -161,6 +161,17 @@ def test_a_volume_of_another_claim_is_not_given() -> None:
     assert world.events[-1] == ("FailedBinding", 'volume "taken" already bound to a different claim.')
 
 
+def test_a_copy_of_a_claim_is_told_that_its_volume_is_taken() -> None:
+    """It has the annotation of the original. The apiserver lets nobody take a volume's name from a claim."""
+    world = Storage()
+    world.volume("taken", phase="Bound", claimRef={"namespace": "x", "name": "other", "uid": "o"})
+    meta = {"name": "data", "namespace": "x", "annotations": {"pv.kubernetes.io/bound-by-controller": "yes"}}
+    world.put(CLAIMS, {"metadata": meta, "spec": {"volumeName": "taken"}, "status": {"phase": "Pending"}})
+    world.step("x/data")
+    assert world.objects[CLAIMS, "data"]["spec"] == {"volumeName": "taken"}
+    assert world.events == [("FailedBinding", 'volume "taken" already bound to a different claim.')]
+
+
 @pytest.mark.parametrize("after", range(5))
 def test_a_crash_between_any_two_writes_is_repaired(after: int) -> None:
     world = Storage()

@@ -141,12 +141,13 @@ class Volumes:
         return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)], [status]])
 
     def _release(self, volume: volumes.Volume) -> Plan:
-        batch: list[Action] = [] if volume.status.phase in ENDED else [merge_status(volume.path, {"phase": "Released"})]
+        version = volume.metadata.resourceVersion  # somebody may have given it to another claim by now
         complaint = None if volume.metadata.deletionTimestamp is not None else _complaint(volume)
         if complaint is not None and volume.status.phase != "Failed":
             event = Event(volume_reference(volume), "Warning", *complaint)
-            batch = [merge_status(volume.path, {"phase": "Failed", "message": complaint[1]}), event]
-        return Plan([batch])
+            return Plan([[merge_status(volume.path, {"phase": "Failed", "message": complaint[1]}, version), event]])
+        released = merge_status(volume.path, {"phase": "Released"}, version)
+        return NOTHING if volume.status.phase in ENDED else Plan([[released]])
 
 
 def _complaint(volume: volumes.Volume) -> tuple[str, str] | None:

@@ -271,6 +271,19 @@ def test_a_volume_is_not_released_before_the_claims_are_known() -> None:
     assert world.status(VOLUMES, "one")["phase"] == "Released"
 
 
+def test_a_volume_that_has_been_given_to_another_claim_meanwhile_is_not_released() -> None:
+    """Its provisioner would delete the data of the new claim."""
+    world = Storage()
+    world.volume("one")
+    world.claim()
+    world.until_quiet("x/data")
+    world.drop(CLAIMS, "data")
+    late = world.controller.reconcile("one", 0.0)
+    world.change(VOLUMES, "one", claimRef={"namespace": "x", "name": "next"}, persistentVolumeReclaimPolicy="Delete")
+    world.carry_out(late)
+    assert world.status(VOLUMES, "one")["phase"] == "Bound"
+
+
 def test_a_drivers_volume_that_a_person_has_made_waits_for_the_driver() -> None:
     world = Storage()
     gone = {"namespace": "x", "name": "gone", "uid": "g"}

@@ -40,6 +40,7 @@ class NodeFolderProvisioner(Controller):
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._claims.add_key_handler(enqueue, lambda claim: [volume_name(claim)] if _is_for_us(claim) else [])
+        self._claims.add_key_handler(enqueue, lambda claim: [claim.spec.volumeName] if claim.is_bound else [])
         self._volumes.add_key_handler(enqueue, lambda volume: [volume.metadata.name] if is_ours(volume) else [])
 
         def on_node(old: Node | None, new: Node | None) -> None:
@@ -113,14 +114,13 @@ class NodeFolderProvisioner(Controller):
 
     def _grow(self, volume: volumes.Volume) -> list[list[Action]]:
         """Writes the size that the claim requests into the volume and the claim. A folder has no size to change."""
-        claim = next(iter(self._claims.indexed("volume to be made", volume.metadata.name)), None)
-        if claim is None or claim.status.phase != "Bound":
+        claim = self._claims.get(volume.spec.claimRef.key) if volume.spec.claimRef is not None else None
+        if claim is None or claim.status.phase != "Bound" or claim.spec.volumeName != volume.metadata.name:
             return []
         size = claim.spec.resources.requests.get("storage", "0")
         writes: list[list[Action]] = []
         if volumes.storage(volume.spec.capacity) < volumes.storage({"storage": size}):
-            body = {"spec": {"capacity": {"storage": size}}}
-            writes.append([Patch(volume.path, body, MERGE)])
+            writes.append([Patch(volume.path, {"spec": {"capacity": {"storage": size}}}, MERGE)])
         if volumes.storage(claim.status.capacity) < volumes.storage({"storage": size}):
             event = Event(claim_reference(claim), "Normal", "VolumeResizeSuccessful", "Resize volume succeeded")
             writes.append([merge_status(claim.path, {"capacity": {"storage": size}}), event])

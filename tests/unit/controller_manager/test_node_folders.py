@@ -237,3 +237,17 @@ def test_what_cannot_be_had_is_refused(of_class: dict[str, Any], of_claim: dict[
     world.turn()
     assert any(reason == "ProvisioningFailed" and complaint in text for reason, text in world.events)
     assert world.order() == ""
+
+
+def test_a_retained_volume_grows_for_its_next_claim() -> None:
+    world = Provisioned(reclaimPolicy="Retain")
+    world.provision()
+    world.release()
+    world.change(VOLUMES, VOLUME, claimRef=None)
+    world.claim("next", storageClassName="standard", volumeName=VOLUME)
+    world.turn()
+    assert world.bound("next") == VOLUME
+    world.change(CLAIMS, "next", resources={"requests": {"storage": "5Gi"}})
+    world.turn()
+    assert world.objects[VOLUMES, VOLUME]["spec"]["capacity"] == {"storage": "5Gi"}
+    assert world.status(CLAIMS, "next")["capacity"] == {"storage": "5Gi"}

@@ -34,12 +34,13 @@ class NodeFolderProvisioner(Controller):
         self._volumes = informers.of(volumes.VOLUMES, volumes.Volume)
         self._classes = informers.of(volumes.CLASSES, volumes.StorageClass)
         self._nodes = informers.of(NODES, Node)
-        self._claims.add_index("volume to be made", lambda claim: [volume_name(claim)])
+        self._claims.add_index("volume to be made", lambda claim: _to_be_made([claim]))
         self._volumes.add_index("node with folder", lambda volume: [home_of(volume)])
         self._nodes.add_index("folder", lambda node: list(node_folders.notes(node.metadata.annotations)))
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        self._claims.add_key_handler(enqueue, lambda claim: [volume_name(claim)] if _is_for_us(claim) else [])
+        self._claims.add_key_handler(enqueue, lambda claim: _to_be_made([claim]))
+        self._classes.add_key_handler(enqueue, lambda _: _to_be_made(self._claims.values()))
         self._claims.add_key_handler(enqueue, lambda claim: [claim.spec.volumeName] if claim.is_bound else [])
         self._volumes.add_key_handler(enqueue, lambda volume: [volume.metadata.name] if is_ours(volume) else [])
 
@@ -63,8 +64,7 @@ class NodeFolderProvisioner(Controller):
             home = home_of(volume)
             return Plan([_tidy(key, notes, home), *self._keep(volume, home, notes.get(home, ""))])
         claim = next(iter(self._claims.indexed("volume to be made", key)), None)
-        is_waiting = claim is not None and not claim.spec.volumeName and claim.metadata.deletionTimestamp is None
-        if claim is None or not is_waiting or not _is_for_us(claim):
+        if claim is None or claim.spec.volumeName or claim.metadata.deletionTimestamp is not None:
             return Plan([_tidy(key, notes, "")])
         home = claim.metadata.annotations.get(volumes.SELECTED_NODE, "")
         return Plan([_tidy(key, notes, home), *self._make(claim, home, notes.get(home, ""))])
@@ -161,8 +161,9 @@ def _is_lost(node: Node | None) -> bool:
     return ready is not None and ready.status == "Unknown"
 
 
-def _is_for_us(claim: volumes.Claim) -> bool:
-    return claim.metadata.annotations.get(volumes.PROVISIONER) == PROVISIONER
+def _to_be_made(claims: list[volumes.Claim]) -> list[str]:
+    """The names of the volumes for those claims that ask this provisioner."""
+    return [volume_name(one) for one in claims if one.metadata.annotations.get(volumes.PROVISIONER) == PROVISIONER]
 
 
 def _tidy(volume: str, notes: Mapping[str, str], home: str) -> list[Action]:

@@ -251,3 +251,16 @@ def test_a_retained_volume_grows_for_its_next_claim() -> None:
     world.turn()
     assert world.objects[VOLUMES, VOLUME]["spec"]["capacity"] == {"storage": "5Gi"}
     assert world.status(CLAIMS, "next")["capacity"] == {"storage": "5Gi"}
+
+
+def test_a_refused_claim_gets_its_folder_when_its_class_is_made_again_without_the_mistake() -> None:
+    world = Provisioned(parameters={"type": "ssd"})
+    world.claim(storageClassName="standard")
+    world.select("a")
+    world.turn()
+    assert world.order() == ""
+    mended = {**world.objects[CLASSES, "standard"], "parameters": {}}
+    world.drop(CLASSES, "standard")
+    world.put(CLASSES, mended)
+    world.turn()
+    assert world.order() == MAKE

@@ -117,6 +117,7 @@ class Terminated(Struct, frozen=True):
 
 class ContainerState(Struct, frozen=True):
     terminated: Terminated | None = None
+    waiting: dict[str, Any] | None = None
 
 
 class ContainerStatus(Struct, frozen=True):

@@ -187,7 +187,10 @@ class AttachDetachController(Controller):
 
 
 def _node_with_claims(pod: Pod) -> list[str]:
-    return [pod.spec.nodeName] if pod.spec.nodeName and not pod.is_terminal and claims_of(pod) else []
+    """A deleted pod starts no container any more. If none runs, it needs no volume, though a lost node may keep it."""
+    states = (one.state for one in (*pod.status.initContainerStatuses, *pod.status.containerStatuses))
+    is_idle = pod.metadata.deletionTimestamp and all(one.terminated or one.waiting is not None for one in states)
+    return [pod.spec.nodeName] if pod.spec.nodeName and not (pod.is_terminal or is_idle) and claims_of(pod) else []
 
 
 def _relevant(node: Node) -> tuple[object, ...]:

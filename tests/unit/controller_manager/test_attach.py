@@ -17,8 +17,8 @@ from controller_manager.volumes.attach import (
 )
 from kubeclient.agreements.volumes import ATTACHMENTS, CLAIMS, CSI_DRIVERS, VOLUMES
 from kubeclient.plan import Plan
-from tests.unit.controller_manager.caches import NOW, creates, pod
-from tests.unit.controller_manager.world import PODS, World
+from tests.unit.controller_manager.caches import NOW, THEN, creates, pod
+from tests.unit.controller_manager.world import PODS, World, merge
 
 UNIQUE = "kubernetes.io/csi/disk.example.com^v1"
 
@@ -268,3 +268,22 @@ def test_a_refused_volume_keeps_no_other_from_being_attached() -> None:
     world.put(PODS, pod("q", node="a", phase="Pending", spec={"volumes": volumes}))
     made = [creates(Plan(batches)) for batches in world.controller.reconcile("a", NOW).apart]
     assert [len(one) for one in made if one] == [1, 1]
+
+
+@pytest.mark.parametrize(("state", "nodes"), [("waiting", ["b"]), ("terminated", ["b"]), ("running", ["a"])])
+def test_an_evicted_pod_on_a_lost_node_keeps_its_volume_only_if_a_container_runs(state: str, nodes: list[str]) -> None:
+    """The pod stays until its node returns."""
+    world = Attaching()
+    world.pod("one", "a", "Pending")
+    world.turn()
+    world.attach()
+    world.node("a", ready="Unknown", volumesInUse=[UNIQUE], volumesAttached=[{"name": UNIQUE}])
+    status = {"containerStatuses": [{"name": "c", "state": {state: {}}}]}
+    world.put(PODS, merge(world.pods["one"], {"metadata": {"deletionTimestamp": THEN}, "status": status}))
+    world.pod("two", "b", "Pending")
+    world.turn()
+    assert list(world.attachments) == ["a"]
+    world.now = NOW + PATIENCE
+    world.asked.append("a")
+    world.turn()
+    assert list(world.attachments) == nodes

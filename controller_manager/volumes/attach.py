@@ -47,6 +47,7 @@ class AttachDetachController(Controller):
         self._asked: dict[str, set[str]] = {}
         self._pods.add_index("node with claims", _node_with_claims)
         self._pods.add_index("attachable", lambda pod: claims_of(pod) if _node_with_claims(pod) else [])
+        self._volumes.add_index("disk", lambda one: [one.spec.csi.unique_name] if one.spec.csi is not None else [])
         self._attachments.add_index("node", lambda one: [one.spec.nodeName])
         self._attachments.add_index("volume", lambda one: [one.spec.source.persistentVolumeName])
 
@@ -119,7 +120,9 @@ class AttachDetachController(Controller):
         """Does nothing if another node has a volume that only one may have."""
         assert volume.spec.csi is not None
         name = volume.metadata.name
-        is_taken = self._attachments.indexed("volume", name) or any(name in asked for asked in self._asked.values())
+        twins = {one.metadata.name for one in self._volumes.indexed("disk", volume.spec.csi.unique_name)}
+        is_taken = any(self._attachments.indexed("volume", one) for one in twins)
+        is_taken = is_taken or any(twins & asked for asked in self._asked.values())
         if SHARED.isdisjoint(volume.spec.accessModes) and is_taken:
             names = sorted(pod.metadata.name for pod in self._users(volume) if pod.spec.nodeName != node)
             text = "Volume is already exclusively attached to one node and can't be attached to another"

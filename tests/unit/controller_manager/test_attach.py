@@ -287,3 +287,24 @@ def test_an_evicted_pod_on_a_lost_node_keeps_its_volume_only_if_a_container_runs
     world.asked.append("a")
     world.turn()
     assert list(world.attachments) == nodes
+
+
+def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
+    """As when a backup is restored into another namespace beside the original."""
+    world = Attaching()
+    holder = {"namespace": "x", "name": "copy", "uid": "uid-copy"}
+    world.put(
+        VOLUMES, {"metadata": {"name": "twin"}, "spec": {**world.objects[VOLUMES, "pv"]["spec"], "claimRef": holder}}
+    )
+    world.put(CLAIMS, {"metadata": {"name": "copy", "namespace": "x"}, "spec": {"volumeName": "twin"}})
+    world.pod("one", "a")
+    volumes = [{"name": "d", "persistentVolumeClaim": {"claimName": "copy"}}]
+    world.put(PODS, pod("two", node="b", phase="Pending", spec={"volumes": volumes}))
+    for plan in [world.controller.reconcile(node, NOW) for node in ("a", "b")]:
+        world.carry_out(plan)
+    world.turn()
+    assert world.attachments == {"a": ""}
+    world.drop(PODS, "one")
+    world.turn()
+    world.step("b")
+    assert world.attachments == {"b": ""}

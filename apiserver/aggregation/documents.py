@@ -56,13 +56,18 @@ class RemoteDiscovery:
         return self._documents.get((group, version)) or {"version": version, "freshness": STALE}
 
     async def run(self) -> None:
-        """Runs for ever."""
-        while True:
-            self._backends.changed.clear()
-            await asyncio.gather(*(self._refresh(one) for one in self._backends.all()))
-            with suppress(TimeoutError):
-                async with asyncio.timeout(REFRESH_SECONDS if self._backends.all() else None):
-                    await self._backends.changed.wait()
+        """Runs for ever. Each server is read by a task of its own, since it may hang."""
+        reading: dict[AggregatedServer, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as group:
+            while True:
+                self._backends.changed.clear()
+                backends = self._backends.all()
+                for one in [one for one, task in reading.items() if task.done() or one not in backends]:
+                    reading.pop(one).cancel()
+                reading |= {one: group.create_task(self._refresh(one)) for one in backends if one not in reading}
+                with suppress(TimeoutError):
+                    async with asyncio.timeout(REFRESH_SECONDS if backends else None):
+                        await self._backends.changed.wait()
 
     async def _refresh(self, backend: AggregatedServer) -> None:
         key = (backend.group, backend.version)

@@ -236,7 +236,7 @@ class HangsForOne(Recorded):
     async def get(self, backend: AggregatedServer, *_: Any, **__: Any) -> httpx.Response:
         if backend.group == "hangs.example":
             await asyncio.Event().wait()
-        return httpx.Response(200)
+        return httpx.Response(200, json={})
 
 
 async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None:
@@ -248,6 +248,17 @@ async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None
         await turns()
     running.cancel()
     assert [one["spec"]["group"] for one in objects.list(registration.APISERVICES) if one["status"]] == ["g.example"]
+
+
+async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> None:
+    objects = MemoryObjects()
+    discovery = RemoteDiscovery(Backends(objects), HangsForOne())
+    running = asyncio.ensure_future(discovery.run())
+    for group in ("hangs.example", "g.example"):
+        stored(objects, {**api_service(group), "status": {"conditions": [PASSED]}})
+        await turns()
+    running.cancel()
+    assert (discovery.version("g.example", "v1") or {})["freshness"] == "Current"
 
 
 async def test_a_discovery_document_that_is_none_ends_nothing() -> None:

@@ -13,7 +13,7 @@ from apimachinery import timestamps
 from controller_manager.views import Listed, Pod
 from kubeclient.agreements.volumes import ATTRIBUTES_CLASSES, CLAIMS, VOLUMES, AttributesClass, Claim, Volume
 from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Patch, Plan
+from kubeclient.plan import NOTHING, Action, Patch, Plan
 from kubeclient.rest import RestClient
 from kubeclient.runner import Controller
 from kubeclient.views import Meta
@@ -42,11 +42,11 @@ class ClaimProtectionController(Controller):
         """Before a claim goes, the apiserver is asked for its users: the watch may be late."""
         self._used.discard(key)
         claim, known = self._claims.get(key), self._pods.indexed("claim", key)
-        if claim is None or claim.metadata.deletionTimestamp is None or _is_held(claim.metadata, known):
+        if claim is None or claim.metadata.deletionTimestamp is None or any(_holds(pod, claim) for pod in known):
             return
         answer = await self._client.get_bytes(f"/api/v1/namespaces/{claim.metadata.namespace}/pods")
         pods = msgspec.json.decode(answer, type=Listed[Pod]).items
-        if _is_held(claim.metadata, [pod for pod in pods if key in claims_of(pod)]):
+        if any(key in claims_of(pod) and _holds(pod, claim) for pod in pods):
             self._used.add(key)
 
     def reconcile(self, key: str, now: float) -> Plan:
@@ -56,16 +56,17 @@ class ClaimProtectionController(Controller):
         if key in self._used:  # a broken watch may miss the whole life of that pod
             return Plan(requeue_after=10.0)
         pods, meta = self._pods.indexed("claim", key), claim.metadata
-        plan = _protect(meta, claim.path, CLAIM_FINALIZER, _is_held(meta, pods))
+        stays = meta.deletionTimestamp is None or any(_holds(pod, claim) for pod in pods)
+        guard = protect(meta, claim.path, CLAIM_FINALIZER, stays)
         status = str(all(pod.is_terminal for pod in pods))
         known = any((one.type, one.status) == ("Unused", status) for one in claim.status.conditions)
         if known or meta.deletionTimestamp is not None or claim.status.phase != "Bound":
-            return plan
+            return Plan([guard])
         reason, who = ("NoPodsUsingPVC", "No pods are") if status == "True" else ("PodUsingPVC", "A pod is")
         told = {"type": "Unused", "status": status, "lastTransitionTime": timestamps.format(now)}
         told |= {"reason": reason, "message": f"{who} currently referencing this PVC"}
         body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [told]}}
-        return Plan([*plan.batches, [Patch(f"{claim.path}/status", body)]])
+        return Plan([guard, [Patch(f"{claim.path}/status", body)]])
 
 
 class VolumeProtectionController(Controller):
@@ -78,7 +79,8 @@ class VolumeProtectionController(Controller):
         volume = self._volumes.get(key)
         if volume is None:
             return NOTHING
-        return _protect(volume.metadata, volume.path, VOLUME_FINALIZER, volume.status.phase == "Bound")
+        stays = volume.metadata.deletionTimestamp is None or volume.status.phase == "Bound"
+        return Plan([protect(volume.metadata, volume.path, VOLUME_FINALIZER, stays)])
 
 
 class AttributesClassProtectionController(Controller):
@@ -103,7 +105,8 @@ class AttributesClassProtectionController(Controller):
         if found is None:
             return NOTHING
         in_use = any(caches.indexed("attributes class", key) for caches in (self._claims, self._volumes))
-        return _protect(found.metadata, f"{ATTRIBUTES_CLASSES}/{key}", ATTRIBUTES_FINALIZER, in_use)
+        stays = found.metadata.deletionTimestamp is None or in_use
+        return Plan([protect(found.metadata, f"{ATTRIBUTES_CLASSES}/{key}", ATTRIBUTES_FINALIZER, stays)])
 
 
 def _wanted_classes(claim: Claim) -> list[str]:
@@ -125,25 +128,18 @@ def _stage(pod: Pod) -> tuple[object, ...]:
     return pod.metadata.uid, pod.is_terminal, pod.metadata.deletionGracePeriodSeconds
 
 
-def _is_held(claim: Meta, pods: list[Pod]) -> bool:
-    return any(_holds(pod, claim) for pod in pods if pod.spec.nodeName)
-
-
-def _holds(pod: Pod, claim: Meta) -> bool:
+def _holds(pod: Pod, claim: Claim) -> bool:
     """The grace period of a pod is 0 when its kubelet has cleaned up, or when it was deleted by force."""
-    is_left = pod.metadata.deletionGracePeriodSeconds == 0
-    if any(v.persistentVolumeClaim and v.persistentVolumeClaim.claimName == claim.name for v in pod.spec.volumes):
-        return not (is_left and pod.is_terminal)
+    is_left, owner = pod.metadata.deletionGracePeriodSeconds == 0, claim.metadata.controller
+    if claim.metadata.name in (v.persistentVolumeClaim.claimName for v in pod.spec.volumes if v.persistentVolumeClaim):
+        return bool(pod.spec.nodeName) and not (is_left and pod.is_terminal)
     # The pod may wait for the end of an ephemeral claim: of its own, or of that of an earlier pod of its name.
-    return not is_left and claim.controller is not None and claim.controller.uid == pod.metadata.uid
+    return bool(pod.spec.nodeName) and not is_left and owner is not None and owner.uid == pod.metadata.uid
 
 
-def _protect(meta: Meta, path: str, finalizer: str, in_use: bool) -> Plan:
-    held = finalizer in meta.finalizers
-    if meta.deletionTimestamp is None:
-        if held:
-            return NOTHING
-        return Plan([[Patch(path, {"metadata": {"uid": meta.uid, "finalizers": [finalizer]}})]])
-    if not held or in_use:
-        return NOTHING
-    return Plan([[Patch(path, {"metadata": {"uid": meta.uid, "$deleteFromPrimitiveList/finalizers": [finalizer]}})]])
+def protect(meta: Meta, path: str, finalizer: str, wanted: bool) -> list[Action]:
+    """Adds or removes the finalizer, unless the object has changed since. One that is being deleted can get none."""
+    if (finalizer in meta.finalizers) == wanted or (wanted and meta.deletionTimestamp is not None):
+        return []
+    field = "finalizers" if wanted else "$deleteFromPrimitiveList/finalizers"
+    return [Patch(path, {"metadata": {"resourceVersion": meta.resourceVersion, field: [finalizer]}})]

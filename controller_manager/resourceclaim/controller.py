@@ -12,6 +12,7 @@ from typing import Any
 from msgspec import to_builtins
 
 from controller_manager.ownership import OwnerKind
+from controller_manager.protection import protect
 from controller_manager.views import Pod
 from kubeclient.agreements import devices
 from kubeclient.informer import Informers
@@ -152,11 +153,9 @@ class ResourceClaimController(Controller):
         if users:
             doubtful = any(user.uid in self._missing for user in users)
             return Plan(requeue_after=DOUBT_SECONDS) if doubtful else NOTHING
-        actions: list[Action] = []
         # Other claims without devices keep the finalizer: the scheduler adds it before it writes an allocation.
-        if is_ending or (was_freed and status.allocation is None):
-            head = {"resourceVersion": meta.resourceVersion, "$deleteFromPrimitiveList/finalizers": [devices.FINALIZER]}
-            actions.append(Patch(claim.path, {"metadata": head}))
+        is_free = is_ending or (was_freed and status.allocation is None)
+        actions = protect(meta, claim.path, devices.FINALIZER, False) if is_free else []
         owner = meta.controller
         if owner is not None and owner.kind == "Pod" and meta.deletionTimestamp is None:
             pod = self._pods.get(f"{meta.namespace}/{owner.name}")

@@ -129,16 +129,14 @@ class Volumes:
                 to_claim = f'{start} "{volume.metadata.name}" to requested PersistentVolumeClaim {end}'
                 events = (volume_reference(volume), to_volume), (claim_reference(claim), to_claim)
                 return Plan([[Event(about, "Warning", "VolumeMismatch", text) for about, text in events]])
-            # The controller completes the binding in the claim's round, or the claim has another volume.
-            return Plan([set_phase(volume, "Available")]) if not volume.status.phase else NOTHING
+            return NOTHING  # the claim's round completes the binding, or gives the claim another volume
         notes = volume.metadata.annotations
         if volumes.PROVISIONED_BY in notes and volume.spec.persistentVolumeReclaimPolicy == "Delete":
             return self._release(volume)  # it was made for this claim, which was faster elsewhere
         # Removes the reservation for a claim that has another volume now. A person's reservation keeps its name.
         left = None if volumes.BOUND_BY_CONTROLLER in notes else {"uid": None, "resourceVersion": None}
         meta = {"resourceVersion": volume.metadata.resourceVersion, "annotations": {volumes.BOUND_BY_CONTROLLER: None}}
-        status = merge_status(volume.path, {"phase": "Available"})
-        return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)], [status]])
+        return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)]])
 
     def _release(self, volume: volumes.Volume) -> Plan:
         version = volume.metadata.resourceVersion  # somebody may have given it to another claim by now

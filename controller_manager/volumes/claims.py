@@ -5,7 +5,6 @@ Generic ephemeral volumes (KEP-1698) have claims of their own: one per pod and v
 """
 
 from collections.abc import Callable
-from typing import Any
 
 from apimachinery import Obj
 from controller_manager.ownership import OwnerKind
@@ -213,14 +212,10 @@ class EphemeralVolumeController(Controller):
         pod = self._pods.get(key)
         if pod is None or pod.metadata.deletionTimestamp is not None:
             return NOTHING
-        actions: list[Action] = []
-        for volume in pod.spec.volumes:
-            if volume.ephemeral is not None:
-                actions += self._claim(pod, volume.name, volume.ephemeral.get("volumeClaimTemplate") or {})
-        return Plan([actions])
+        return Plan([self._claim(pod, v.name, v.ephemeral) for v in pod.spec.volumes if v.ephemeral is not None])
 
-    def _claim(self, pod: Pod, volume: str, template: dict[str, Any]) -> list[Action]:
-        name = f"{pod.metadata.name}-{volume}"
+    def _claim(self, pod: Pod, volume: str, source: Obj) -> list[Action]:
+        name, template = f"{pod.metadata.name}-{volume}", source.get("volumeClaimTemplate") or {}
         owner = OwnerKind("v1", "Pod", pod.metadata)
         found = self._claims.get(f"{pod.metadata.namespace}/{name}")
         if found is not None:

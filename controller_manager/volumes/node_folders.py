@@ -8,6 +8,7 @@ It behaves like an external provisioner, with the same annotations and events, a
 from collections.abc import Callable, Mapping
 
 from apimachinery import Obj
+from controller_manager.protection import protect
 from controller_manager.views import Node, condition
 from controller_manager.volumes.binding import ENDED, claim_reference, volume_reference
 from kubeclient.agreements import node_folders, volumes
@@ -96,18 +97,18 @@ class NodeFolderProvisioner(Controller):
         return [[Event(claim_reference(claim), "Normal", "Provisioning", text), order(home, volume_name(claim), MAKE)]]
 
     def _keep(self, volume: volumes.Volume, home: str, note: str) -> list[list[Action]]:
-        """The steps for an existing volume: none until its data must be deleted."""
+        """The steps for an existing volume: none until its data must be deleted. Its policy may change at any time."""
         name, protects = volume.metadata.name, volume.spec.persistentVolumeReclaimPolicy == "Delete"
         ended = volume.status.phase in ENDED
         deleted = volume.metadata.deletionTimestamp is not None and volume.status.phase != "Bound"
         if not protects or not (ended or deleted):
             settled: list[Action] = [order(home, name, None)] if node_folders.place(note) else []
-            return [[*settled, *_protect(volume, protects)], *self._grow(volume)]
+            return [[*settled, *protect(volume.metadata, volume.path, FINALIZER, protects)], *self._grow(volume)]
         if note == GONE:
-            return [_protect(volume, False), [Delete(volume.path, volume.metadata.uid)]]
+            return [protect(volume.metadata, volume.path, FINALIZER, False), [Delete(volume.path, volume.metadata.uid)]]
         if self._nodes.get(home) is None:
             if deleted:  # deleted by somebody who knows that the node is gone
-                return [_protect(volume, False)]
+                return [protect(volume.metadata, volume.path, FINALIZER, False)]
             text = f'node "{home}" not found; its folder is removed when it returns, or delete the volume yourself'
             return [[Event(volume_reference(volume), "Warning", "VolumeFailedDelete", text)]]
         return [] if note == REMOVE else [[order(home, name, REMOVE)]]
@@ -222,13 +223,3 @@ def _creation(claim: volumes.Claim, storage_class: volumes.StorageClass, home: s
     done = ("ProvisioningSucceeded", f"Successfully provisioned volume {name}")
     body = {"apiVersion": "v1", "kind": "PersistentVolume", "metadata": meta, "spec": spec}
     return Create(volumes.VOLUMES, body, exists_is_fine=True, announce=Announce(claim_reference(claim), done))
-
-
-def _protect(volume: volumes.Volume, wanted: bool) -> list[Action]:
-    """Adds or removes the finalizer, since the reclaim policy may change at any time."""
-    meta = volume.metadata
-    if (FINALIZER in meta.finalizers) == wanted or (wanted and meta.deletionTimestamp is not None):
-        return []
-    others = [name for name in meta.finalizers if name != FINALIZER]
-    body = {"resourceVersion": meta.resourceVersion, "finalizers": [*others, FINALIZER] if wanted else others}
-    return [Patch(volume.path, {"metadata": body}, MERGE)]

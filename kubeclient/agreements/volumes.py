@@ -157,7 +157,6 @@ class VolumeSpec(Struct, frozen=True):
 
 class VolumeStatus(Struct, frozen=True):
     phase: str = ""
-    message: str = ""
 
 
 class Volume(Struct, frozen=True):

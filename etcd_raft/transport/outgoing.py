@@ -35,6 +35,8 @@ OUTBOX_MESSAGES = 8192
 MAX_COMPLAINTS = 8
 REMOVED = "the member has been permanently removed from the cluster"
 SNAPSHOT_SECONDS = 600.0
+#: A failed snapshot is reported after a pause that doubles: the leader sends it again at once, also to a full disk.
+FIRST_PAUSE, MAX_PAUSE = 0.25, 10.0
 #: After so many seconds without an acknowledgement, the peer is looked for at its next address.
 GONE_SECONDS = 5.0
 SENT = Counter("etcd_network_peer_sent_bytes_total", "Bytes sent to peers.", ("To",))
@@ -216,6 +218,7 @@ class _Peer:
         #: Problems that were logged since the connection last worked, so that each is logged only once.
         self._complaints: set[str] = set()
         self._snapshots: set[asyncio.Task[bool]] = set()
+        self._pause = FIRST_PAUSE
         self.task = spawn(self._run(), f"peer-{member:x}")
 
     def send(self, message: Message) -> None:
@@ -382,9 +385,12 @@ class _Peer:
             parts = parts_of(first, self._transport.source.chunks(file))
             await channel.unary(PEER, "InstallSnapshot", parts, timeout=SNAPSHOT_SECONDS)
             log.info("member %x has taken a snapshot of %d bytes", self._member, file.size)
+            self._pause = FIRST_PAUSE
             return True
         except (RpcError, OSError, CorruptionError) as problem:
             log.warning("cannot send a snapshot to member %x: %s", self._member, problem)
-            return False
         finally:
             channel.close_now()
+        pause, self._pause = self._pause, min(2 * self._pause, MAX_PAUSE)
+        await self._transport.clock.sleep(pause)
+        return False

@@ -401,6 +401,9 @@ class RaftNode:
         self._raw.report_snapshot(member, arrived)
         self._wake.set()
 
+    def snapshot_unreadable(self) -> None:
+        self._raw.wants_snapshot = True
+
     def wants_snapshot(self, message: Message) -> bool:
         """Whether to receive the file of this SNAPSHOT message."""
         assert message.snapshot is not None

@@ -65,7 +65,7 @@ class Snapshotter:
         """Writes one snapshot. Returns why it could not: the old one stays valid, and the next try follows later."""
         async with self._turn:
             try:
-                if self._replica.applied_index > self._replica.snapshot_index:
+                if self._replica.applied_index > self._replica.snapshot_index or self._replica.raw.wants_snapshot:
                     await self._write()
             except OSError as problem:
                 log.error("cannot write a snapshot, the log keeps growing meanwhile: %s", problem)
@@ -91,8 +91,8 @@ class Snapshotter:
         finally:
             if isinstance(slices, Generator):
                 slices.close()  # the state machine may keep history until the generator is closed
-        if meta.index > replica.snapshot_index:  # otherwise the leader has sent a newer one meanwhile
+        if meta.index > replica.snapshot_index:  # otherwise it replaces a damaged file, or the leader sent a newer one
             await self._on_disk(lambda: replica.storage.mark_snapshot(meta))
-            replica.snapshot_is_durable(meta)
             replica.snapshot_bytes = file.size
+        replica.snapshot_is_durable(meta)
         log.info("wrote a snapshot of %d bytes up to entry %d", file.size, meta.index)

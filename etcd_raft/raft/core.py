@@ -83,7 +83,7 @@ class Raft:
         self.messages: list[Message] = []
         self.dependent_messages: list[Message] = []
         self.is_broadcast_due = False
-        #: A follower needs entries that are neither in memory nor in a snapshot, so a new snapshot must be made now.
+        #: A follower needs entries that are neither in memory nor in a readable snapshot, so one must be made now.
         self.wants_snapshot = False
         self.election_elapsed = 0
         self.election_timeout = 0

@@ -94,7 +94,7 @@ def _send_snapshot(raft: Raft, to: int) -> bool:
     progress = raft.progress[to]
     if not progress.recently_active:
         return False
-    if raft.log.has_gap:
+    if raft.log.has_gap or raft.wants_snapshot:
         raft.wants_snapshot = True
         return False
     snapshot = raft.log.snapshot

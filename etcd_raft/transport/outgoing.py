@@ -64,6 +64,7 @@ class ConnectedNode(Protocol):
 
     def peer_unreachable(self, member: int) -> None: ...
     def snapshot_sent(self, member: int, arrived: bool) -> None: ...
+    def snapshot_unreadable(self) -> None: ...
     def removed_elsewhere(self) -> None: ...
     def deliver(self, messages: Iterable[Message]) -> None: ...
     def wants_snapshot(self, message: Message) -> bool: ...
@@ -373,8 +374,7 @@ class _Peer:
         try:
             file = await asyncio.to_thread(self._transport.source.find_snapshot, message.snapshot)
             if file is None:
-                log.warning("the snapshot that member %x needs is gone; a newer one follows", self._member)
-                return False
+                raise FileNotFoundError("its file is gone")
             first = peer_pb2.SnapshotPart(
                 cluster_id=self._transport.cluster_id,
                 sender=self._transport.member_id,
@@ -387,8 +387,11 @@ class _Peer:
             log.info("member %x has taken a snapshot of %d bytes", self._member, file.size)
             self._pause = FIRST_PAUSE
             return True
-        except (RpcError, OSError, CorruptionError) as problem:
+        except RpcError as problem:
             log.warning("cannot send a snapshot to member %x: %s", self._member, problem)
+        except (OSError, CorruptionError) as problem:
+            log.warning("cannot read the snapshot for member %x, so a new one is written: %s", self._member, problem)
+            self._transport.listener.snapshot_unreadable()
         finally:
             channel.close_now()
         pause, self._pause = self._pause, min(2 * self._pause, MAX_PAUSE)

@@ -10,6 +10,7 @@ from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.wal.records import Identity
 from etcd_raft.wal.snapshots import SnapshotHeader
 from tests.manual_clock import ManualClock
+from tests.unit.etcd_raft.members import Crew
 from tests.unit.etcd_raft.test_full_disk import no_room
 from tests.unit.etcd_raft.test_transport import CLUSTER, Pair
 from tests.waiting import until
@@ -30,3 +31,24 @@ async def test_a_follower_without_room_is_not_sent_a_snapshot_with_each_heartbea
         assert not pair.sender.snapshots
         clock.advance(1.0)
         await until(lambda: pair.sender.snapshots == [(2, False)])
+
+
+@pytest.mark.parametrize("is_gone", [False, True])
+async def test_a_snapshot_that_cannot_be_read_is_written_anew(is_gone: bool) -> None:
+    """Also without new entries, for which the follower's vote may be needed."""
+    async with Crew(1) as crew, Pair() as pair:
+        leader, disk = crew.leader, crew.disks[1]
+        await leader.propose(b"state")
+        await leader.write_snapshot()
+        ((_, _, path),) = leader._replica.storage.snapshots.files()
+        intact = disk.read(path)
+        if is_gone:
+            disk.remove(path)
+        else:
+            disk.open(path).write_at(intact.index(b"state"), b"other")
+        pair.transport.source, pair.transport.listener = leader._replica.storage, leader
+        pair.transport.send([Message(MessageType.SNAPSHOT, 2, 1, 3, snapshot=leader._raw.log.snapshot)])
+        await until(lambda: not pair.transport._peers[2]._snapshots)
+        await crew.pass_time(1.0)
+        assert disk.read(path) == intact
+        assert not leader._raw.wants_snapshot

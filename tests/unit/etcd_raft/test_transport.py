@@ -62,6 +62,9 @@ class FakeNode:
     def snapshot_sent(self, member: int, arrived: bool) -> None:
         self.snapshots.append((member, arrived))
 
+    def snapshot_unreadable(self) -> None:
+        pass
+
     def removed_elsewhere(self) -> None:
         self.was_removed = True
 

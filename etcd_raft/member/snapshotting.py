@@ -92,7 +92,8 @@ class Snapshotter:
             if isinstance(slices, Generator):
                 slices.close()  # the state machine may keep history until the generator is closed
         if meta.index > replica.snapshot_index:  # otherwise it replaces a damaged file, or the leader sent a newer one
-            await self._on_disk(lambda: replica.storage.mark_snapshot(meta))
+            sent = {one.pending_snapshot for one in replica.raw.progress.values()}
+            await self._on_disk(lambda: replica.storage.mark_snapshot(meta, sent))
             replica.snapshot_bytes = file.size
         replica.snapshot_is_durable(meta)
         log.info("wrote a snapshot of %d bytes up to entry %d", file.size, meta.index)

@@ -9,7 +9,7 @@ one and the log still give the present state. All methods block, and only one th
 
 import logging
 import os.path
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 
 import msgspec
 
@@ -161,16 +161,15 @@ class Storage:
     def chunks(self, snapshot: SnapshotFile) -> Iterator[bytes]:
         return self.snapshots.chunks(snapshot)
 
-    def mark_snapshot(self, meta: SnapshotMeta) -> None:
+    def mark_snapshot(self, meta: SnapshotMeta, sent: Container[int] = ()) -> None:
         """A snapshot of our own is durable: writes its marker, and removes log segments from before the last one."""
         marker = Marker(meta.index, meta.term)
         self.wal.append(None, (), marker)
-        self._forget_older(marker)
+        self._forget_older(marker, sent)
 
-    def _forget_older(self, marker: Marker) -> None:
+    def _forget_older(self, marker: Marker, sent: Container[int] = ()) -> None:
         self._marked.add((marker.index, marker.term))
-        oldest = self.snapshots.purge(self._marked)
-        if oldest:
+        if oldest := self.snapshots.purge(self._marked, sent):
             self.wal.release(oldest)
 
     def close(self) -> None:

@@ -136,13 +136,13 @@ class RaftLog:
         low = max(self.applied + 1, self.first)
         return self._entries[low - self.first : self.committed + 1 - self.first]
 
-    def compact(self, snapshot: SnapshotMeta, keep: int) -> None:
-        """A snapshot is durable: keeps only its last `keep` entries, for followers that are a little behind."""
+    def compact(self, snapshot: SnapshotMeta, keep: int, needed: int) -> None:
+        """A snapshot is durable: keeps its last `keep` entries for followers that lag, and all from `needed` on."""
         assert snapshot.index <= self.applied, "only what is applied can be in a snapshot"
         if snapshot.index <= self.snapshot.index:
             return
         self.snapshot = snapshot
-        self._cut(self._first_within(snapshot.index - keep + 1, snapshot.index, KEPT_BYTES))
+        self._cut(min(needed, self._first_within(snapshot.index - keep + 1, snapshot.index, KEPT_BYTES)))
 
     def trim(self, size: int, needed: int) -> None:
         """Drops applied entries below `needed`, oldest first, until the rest takes at most `size` bytes.

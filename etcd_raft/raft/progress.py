@@ -20,6 +20,7 @@ class Progress:
         self.match = 0
         self.next = next_index
         self.state = ProgressState.PROBE
+        #: The index of the snapshot that it gets or has just got: compaction keeps the entries behind it. 0: none.
         self.pending_snapshot = 0
         self.probe_sent = False
         self.recently_active = False
@@ -32,7 +33,6 @@ class Progress:
 
     def _reset(self, state: ProgressState) -> None:
         self.state = state
-        self.pending_snapshot = 0
         self.probe_sent = False
         self.inflight.clear()
         self.inflight_bytes = 0

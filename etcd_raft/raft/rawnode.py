@@ -23,6 +23,7 @@ from etcd_raft.raft.messages import (
     Role,
     SnapshotMeta,
 )
+from etcd_raft.raft.progress import ProgressState
 
 
 class RawNode(Raft):
@@ -53,8 +54,12 @@ class RawNode(Raft):
         leading.report_snapshot(self, member, arrived)
 
     def compact(self, snapshot: SnapshotMeta) -> None:
-        """A snapshot of our own is durable."""
-        self.log.compact(snapshot, self.config.catch_up_entries)
+        """A snapshot of our own is durable. A follower is spared while it gets an older one, and once after that."""
+        spared = [max(one.match, one.pending_snapshot) for one in self.progress.values() if one.pending_snapshot]
+        self.log.compact(snapshot, self.config.catch_up_entries, min(spared, default=snapshot.index) + 1)
+        for one in self.progress.values():
+            if one.state is not ProgressState.SNAPSHOT:
+                one.pending_snapshot = 0
         self.wants_snapshot = False
 
     # -- Outputs

@@ -14,7 +14,7 @@ import os.path
 import re
 import struct
 import zlib
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Container, Iterator
 
 import msgspec
 
@@ -161,15 +161,15 @@ class SnapshotStore:
             return file, problems
         return None, problems
 
-    def purge(self, marked: Collection[tuple[int, int]]) -> int:
-        """Keeps the newest files whose (index, term) is in `marked`, and newer ones, which will be marked soon. Returns
-        the index of the oldest marked one left (0 if fewer than `KEEP` exist).
+    def purge(self, marked: Collection[tuple[int, int]], sent: Container[int]) -> int:
+        """Keeps the `KEEP` newest files whose (index, term) is in `marked`, newer ones, which will be marked soon, and
+        those whose index is being `sent`. Returns the index of the oldest of these `KEEP` (0 if fewer exist).
         """
         files = self.files()
         counted = [file for file in files if file[:2] in marked]
         newest = counted[0][0] if counted else 0
         for file in files:
-            if file[0] <= newest and file not in counted[:KEEP]:
+            if file[0] <= newest and file not in counted[:KEEP] and file[0] not in sent:
                 self._fs.remove(file[2])
         return counted[KEEP - 1][0] if len(counted) >= KEEP else 0
 

@@ -6,11 +6,13 @@ import asyncio
 
 import pytest
 
+from etcd_raft.raft.core import RaftConfig
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.wal.records import Identity
 from etcd_raft.wal.snapshots import SnapshotHeader
 from tests.manual_clock import ManualClock
 from tests.unit.etcd_raft.members import Crew
+from tests.unit.etcd_raft.network import Network, founded
 from tests.unit.etcd_raft.test_full_disk import no_room
 from tests.unit.etcd_raft.test_transport import CLUSTER, Pair
 from tests.waiting import until
@@ -52,3 +54,66 @@ async def test_a_snapshot_that_cannot_be_read_is_written_anew(is_gone: bool) -> 
         await crew.pass_time(1.0)
         assert disk.read(path) == intact
         assert not leader._raw.wants_snapshot
+
+
+def write_and_compact(net: Network) -> None:
+    for _ in range(5):
+        net.propose(1, b"more")
+    leader = net.nodes[1]
+    leader.compact(SnapshotMeta(leader.log.applied, leader.term, leader.configuration))
+
+
+@pytest.fixture
+def sending() -> Network:
+    """The leader has begun to send a snapshot to member 3."""
+    config = RaftConfig(member_id=1, catch_up_entries=1)
+    net = Network(founded(1, (1, 2, 3), config=config), founded(2, (1, 2, 3)), founded(3, (1, 2, 3)))
+    net.elect(1)
+    net.isolate(3)
+    write_and_compact(net)
+    net.drop = lambda message: message.kind is MessageType.SNAPSHOT
+    net.tick(3)
+    return net
+
+
+def test_a_slow_follower_finds_the_entries_behind_its_snapshot(sending: Network) -> None:
+    (slow,) = [message for message in sending.sent if message.kind is MessageType.SNAPSHOT]
+    for _ in range(3):
+        write_and_compact(sending)
+    sending.nodes[1].report_snapshot(3, arrived=True)
+    write_and_compact(sending)  # while the follower reads it
+    sending.nodes[3].step(slow)
+    sending.tick(3)
+    assert sending.nodes[3].log.committed == sending.nodes[1].log.committed
+
+
+@pytest.mark.parametrize("arrived", [False, True])
+def test_a_follower_that_makes_nothing_of_its_snapshot_does_not_keep_the_log_for_ever(
+    sending: Network, arrived: bool
+) -> None:
+    leader = sending.nodes[1]
+    leader.report_snapshot(3, arrived)
+    for _ in range(1 + arrived):
+        write_and_compact(sending)
+    assert leader.log.first == leader.log.last_index
+
+
+async def test_a_file_stays_while_it_is_sent() -> None:
+    async with Crew(3) as crew:
+        leader, slow = crew.leader, crew.follower().member_id
+
+        async def write() -> SnapshotMeta:
+            await leader.propose(b"more")
+            await leader.write_snapshot()
+            return leader._raw.log.snapshot
+
+        crew.wires.cut.add(slow)
+        sent = await write()
+        leader._raw.progress[slow].become_snapshot(sent.index)
+        for _ in range(3):
+            await write()
+        assert leader._replica.storage.find_snapshot(sent) is not None
+        leader.snapshot_sent(slow, arrived=True)
+        await write()
+        await write()
+        assert len(leader._replica.storage.snapshots.files()) == 2

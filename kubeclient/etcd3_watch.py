@@ -72,7 +72,7 @@ class Watch:
 
     async def changes(self, newest: Callable[[], Awaitable[int]]) -> AsyncGenerator[list[KeyValue], None]:
         """See `EtcdClient.watch`. `newest` reads the store's revision, linearizably."""
-        failures = seen = 0
+        failures, seen = 0, self._needs - 1
         last: KeyValue | None = None
         while self._endpoints.all:
             self._stream, self._channel = None, await self._endpoints.settled()

@@ -172,7 +172,8 @@ class Feed:
             try:
                 await self._load()
                 self.ready.set()
-                async with aclosing(self._client.watch(b"\0", b"\0", self.revision + 1)) as watch:
+                # The caches skip the first event. The watch needs one to recognise the store after a break.
+                async with aclosing(self._client.watch(b"\0", b"\0", self.revision)) as watch:
                     async for changes in watch:
                         self._take(changes)
             except RpcError as error:

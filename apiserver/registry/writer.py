@@ -247,9 +247,8 @@ class Writer:
         on the cached object is only raised if the store still has the same version.
         """
         cache = self._feed.cache(info)
-        if write.dry_run and cache.loaded:  # the store will not refuse what was based on an old state
-            await self._feed.fresh(cache)
-        entry: CacheEntry | None = cache.get(namespace if info.namespaced else "", name)
+        is_usable = not write.dry_run or await self._is_fresh(cache)  # no store refuses a dry run on an old state
+        entry = cache.get(namespace if info.namespaced else "", name) if is_usable else None
         is_from_store = entry is None
         if entry is None:
             entry = await self.latest(info, namespace, name)
@@ -268,6 +267,12 @@ class Writer:
                 latest = await self.latest(info, namespace, name)
             entry, is_from_store = latest, True
         raise errors.modified(info.plural, info.group, name)
+
+    async def _is_fresh(self, cache: ResourceCache) -> bool:
+        """Waits for the feed, but not for a conversion webhook."""
+        if cache.loaded:
+            await self._feed.fresh()
+        return self._feed.has_all(cache)
 
     async def latest(self, info: ResourceInfo, namespace: str, name: str) -> CacheEntry | None:
         """The object as the store itself has it."""
@@ -347,9 +352,8 @@ class Writer:
     async def _unchanged(self, info: ResourceInfo, entry: CacheEntry) -> Written | None:
         """The answer to a request that changes nothing; None if that was judged by an old version."""
         cache = self._feed.cache(info)
-        if cache.loaded:
-            await self._feed.fresh(cache)
-        current = cache.entries.get(entry.key) if cache.loaded else await self.latest(info, entry.namespace, entry.name)
+        is_fresh = await self._is_fresh(cache)
+        current = cache.entries.get(entry.key) if is_fresh else await self.latest(info, entry.namespace, entry.name)
         return Written(entry) if current is not None and current.revision == entry.revision else None
 
     async def _remove(self, info: ResourceInfo, entry: CacheEntry, final: CacheEntry, write: Write) -> Written | None:

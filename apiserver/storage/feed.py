@@ -145,6 +145,11 @@ class Feed:
                 break
         await self.reached(cache.floor)
 
+    def has_all(self, cache: ResourceCache) -> bool:
+        """Whether the cache is at the feed's revision: not while it is loaded, waits for a webhook, or was dropped."""
+        is_fed = cache.is_in_step or cache in self._routes.get(cache.prefix, ())
+        return is_fed and cache.loaded and (cache.is_in_step or cache.at(self.revision) == self.revision)
+
     def counts(self, info: ResourceInfo) -> tuple[int, int] | None:
         """The numbers of a resource's objects and of its watches; None if it has no cache yet."""
         key = _key(info)

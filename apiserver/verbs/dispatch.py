@@ -133,11 +133,9 @@ async def custom(core: Core, exchange: Exchange, info: ResourceInfo, definition:
     if definition.deprecation:
         exchange.warnings.append(definition.deprecation)
         deprecated.add((target.group, target.version, target.resource, target.subresource))
-    try:
+    # A webhook may fail or hang for some object; requests for a single one can do with the store.
+    if definition.convert is None or target.verb in ("list", "watch", "deletecollection"):
         await core.feed.prepared(info)
-    except StatusError:  # a webhook does not convert some object; requests for a single one can do with the store
-        if definition.convert is None or target.verb in ("list", "watch", "deletecollection"):
-            raise
 
 
 async def subresource(core: Core, exchange: Exchange, info: ResourceInfo) -> None:

@@ -23,12 +23,10 @@ async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> CacheEntry
     target = exchange.target
     revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from the store, too
     cache = core.feed.cache(info)
-    if not cache.loaded:
-        entry = await core.writer.latest(info, target.namespace, target.name)
-    else:
-        if revision != 0:
-            await (core.feed.fresh(cache) if revision is None else core.feed.reached(revision, cache))
-        entry = cache.get(target.namespace if info.namespaced else "", target.name)
+    if revision != 0 and cache.loaded:
+        await (core.feed.fresh() if revision is None else core.feed.reached(revision))
+    place = target.namespace if info.namespaced else "", target.name
+    entry = cache.get(*place) if core.feed.has_all(cache) else await core.writer.latest(info, *place)
     if entry is None:
         raise errors.not_found(info.plural, info.group, target.name)
     return entry

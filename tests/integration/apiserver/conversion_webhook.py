@@ -30,6 +30,9 @@ class ConversionWebhook:
     def __init__(self, folder: Path) -> None:
         self.refusal = ""
         self.seen: list[Obj] = []
+        #: The server hangs while this is not set.
+        self.answers = threading.Event()
+        self.answers.set()
         authority = CertificateAuthority.create("webhook-authority")
         pair = authority.issue("webhook", dns=["localhost"], ips=["127.0.0.1"], usages=Usage.SERVER)
         authority.pair().write(folder / "hook-ca.crt", folder / "hook-ca.key")
@@ -51,6 +54,7 @@ class ConversionWebhook:
             def do_POST(self) -> None:
                 review = json.loads(self.rfile.read(int(self.headers["content-length"])))
                 hook.seen.append(review)
+                hook.answers.wait()
                 body = json.dumps(hook.answer(review)).encode()
                 self.send_response(200)
                 self.send_header("content-type", "application/json")
@@ -78,6 +82,7 @@ class ConversionWebhook:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.answers.set()
         self._server.shutdown()
         self._thread.join()
         self._server.server_close()

@@ -208,3 +208,28 @@ def test_an_object_that_cannot_be_converted_hinders_no_request_for_another(
     assert api.get(f"{new}/a").status_code == 404
     for path in (new, f"{new}/old"):
         assert "no way" in api.get(path).json()["message"]
+
+
+@pytest.mark.parametrize("through", ["v1", "v2"])
+def test_a_webhook_that_hangs_holds_up_no_request_that_does_not_need_it(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook, through: str
+) -> None:
+    """The cache of v2 waits for its first objects, that of v1 for a later one."""
+    made = converted(hook)
+    group = establish(api, made)
+    api.post(collection(group, namespace), json=crontab(group, "v1", cron="1"))
+    if through == "v2":
+        hook.answers.clear()
+    store_as_v2(api, made, "v1", "v2")
+    place = collection(group, namespace, through)
+    if through == "v1":
+        assert api.get(place).status_code == 200
+        hook.answers.clear()
+    created = api.post(collection(group, namespace, "v2"), json={**crontab(group, "v2", "v2"), "spec": {}})
+    assert created.status_code == 201, created.text
+    assert api.get(f"{place}/{through}").status_code == 200
+    assert api.delete(f"{place}/{through}?dryRun=All").status_code == 200
+    if through == "v2":
+        assert api.patch(f"{place}/v2", json={}, headers=MERGE).json() == created.json()
+    assert api.delete(f"{place}/{through}").status_code == 200
+    assert api.get(f"{place}/{through}").status_code == 404

@@ -560,11 +560,11 @@ async def test_who_changes_nothing_gets_the_newest_state() -> None:
     async def latest(key: str) -> KeyValue:
         return KeyValue(b"/registry/pods/a/p", leaving(5), 2)
 
-    async def fresh(_: ResourceCache) -> None:
+    async def fresh() -> None:
         cache.apply("a/p", leaving(5), 2, 0, 0.0)
 
     store: Any = SimpleNamespace(latest=latest)
-    feed: Any = SimpleNamespace(cache=lambda _: cache, fresh=fresh)
+    feed: Any = SimpleNamespace(cache=lambda _: cache, fresh=fresh, has_all=lambda _: True)
     writer = Writer(feed, store, ManualClock(), seeded(1))
     written = await writer.delete(info, "a", "p", Options(grace=50), Write())
     assert written.entry.shared()["metadata"]["deletionGracePeriodSeconds"] == 5

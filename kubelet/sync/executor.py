@@ -85,8 +85,7 @@ class Executor:
         sandbox_id, ips = actions.sandbox_id, (seen.sandbox.ips if seen.sandbox is not None else ())
         try:
             config = self.sandbox_config(pod, actions.sandbox_attempt)
-            running = None if actions.create_sandbox else seen.sandbox
-            handler = running.handler if running is not None else await self._handler(pod)
+            handler = await self._handler(pod, seen)
             features = self._parts.state.features(handler)
             if pod.spec.hostUsers is False:
                 if not features.user_namespaces:  # with the host's users, it would have more rights than it may
@@ -120,10 +119,12 @@ class Executor:
         progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY
         return None
 
-    async def _handler(self, pod: Pod) -> str:
+    async def _handler(self, pod: Pod, seen: PodSeen) -> str:
         """That of the pod's RuntimeClass; "" is the runtime's default. Raises StatusError if there is no such class."""
         if not pod.spec.runtimeClassName:
             return ""
+        if seen.sandbox is not None and seen.sandbox.handler:  # a class cannot change it, and the apiserver may be away
+            return seen.sandbox.handler
         answer = await self._parts.api.get(f"/apis/node.k8s.io/v1/runtimeclasses/{pod.spec.runtimeClassName}")
         return str(answer.get("handler") or "")
 

@@ -17,6 +17,7 @@ class Box:
     config: cri.PodSandboxConfig
     ready: bool = True
     created: float = 0.0
+    handler: str = ""
 
 
 @dataclass
@@ -79,7 +80,7 @@ class FakeRuntime(CriClient):
     async def run_sandbox(self, config: cri.PodSandboxConfig, handler: str = "") -> str:
         self._note("run_sandbox", config.metadata.name)
         name = f"sandbox-{len(self.boxes)}"
-        self.boxes[name] = Box(config, created=self.clock.now())
+        self.boxes[name] = Box(config, created=self.clock.now(), handler=handler)
         return name
 
     async def stop_sandbox(self, sandbox_id: str) -> None:
@@ -113,6 +114,7 @@ class FakeRuntime(CriClient):
             metadata=box.config.metadata,
             state=cri.SANDBOX_READY if box.ready else cri.SANDBOX_NOTREADY,
             created_at=int(box.created * 1e9),
+            runtime_handler=box.handler,
             network=cri.PodSandboxNetworkStatus(ip="10.0.0.9" if box.ready else ""),
             linux=cri.LinuxPodSandboxStatus(
                 namespaces=cri.Namespace(options=box.config.linux.security_context.namespace_options)

@@ -116,3 +116,16 @@ async def test_a_pod_shows_soon_that_the_driver_of_its_devices_has_fallen_silent
         bench.clock.advance(FRESH)
         await settled()
         assert bench.api.status(path)["containerStatuses"][0]["allocatedResourcesStatus"][0]["resources"] == [device]
+
+
+async def test_a_pod_with_a_runtime_class_gets_a_new_sandbox_without_the_apiserver(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    bench.api.put("/apis/node.k8s.io/v1/runtimeclasses/quick", {"metadata": {"name": "quick"}, "handler": "crun"})
+    path = bench.pod("a", runtimeClassName="quick")
+    await bench.until(lambda: bench.phase(path) == "Running")
+    first, (worker,) = bench.runtime.find("a"), bench.agent.fleet.workers.values()
+    monkeypatch.setattr(bench.api, "get", AsyncMock(side_effect=httpx.ConnectError("connection refused")))
+    await bench.runtime.stop_sandbox(worker.seen.sandboxes[0].id)
+    await bench.until(lambda: bench.runtime.find("a") is not first)
+    assert (worker.seen.sandboxes[0].ready, worker.seen.sandboxes[0].handler) == (True, "crun")

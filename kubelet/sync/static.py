@@ -20,7 +20,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.linux import watched
-from component_base.tasks import wait_at_most
+from component_base.tasks import first_of, wait_at_most
 from kinds.podspec import defaults
 from kubeclient.failures import failures
 from kubelet.api import Api, pod_path
@@ -98,7 +98,7 @@ class StaticPods:
         self._changed, self._mirrors, self._node_uid = changed, mirrors, node_uid
         self.loaded = asyncio.Event()
         self._pods: dict[str, Obj] = {}
-        self._wake = asyncio.Event()
+        self._read_again, self._wake = asyncio.Event(), asyncio.Event()
 
     async def run(self) -> None:
         """Runs for ever: reads the folder when a file has changed, and maintains the mirror pods."""
@@ -106,16 +106,26 @@ class StaticPods:
         with contextlib.ExitStack() as watching:
             with contextlib.suppress(OSError):  # a folder that comes later is seen after a PERIOD
                 if self._folder is not None:
-                    watching.enter_context(watched(self._folder, lambda: later(SETTLED_SECONDS, self._wake.set)))
-            while True:
-                self._wake.clear()
-                self.take(await asyncio.to_thread(self._read))
-                self.loaded.set()
-                await self._sweep()
-                registered = bool(self._node_uid())
-                for pod in list(self._pods.values()) if registered else ():
-                    await self._mirror(pod)
-                await wait_at_most(PERIOD if registered else UNREGISTERED_PERIOD, self._wake, self._clock)
+                    watching.enter_context(watched(self._folder, lambda: later(SETTLED_SECONDS, self._read_again.set)))
+            await first_of(self._follow_folder(), self._keep_mirrors())  # apart, since the apiserver may hang
+
+    async def _follow_folder(self) -> None:
+        while True:
+            self._read_again.clear()
+            self.take(await asyncio.to_thread(self._read))
+            self.loaded.set()
+            self._wake.set()
+            await wait_at_most(PERIOD, self._read_again, self._clock)
+
+    async def _keep_mirrors(self) -> None:
+        await self.loaded.wait()
+        while True:
+            self._wake.clear()
+            await self._sweep()
+            registered = bool(self._node_uid())
+            for pod in list(self._pods.values()) if registered else ():
+                await self._mirror(pod)
+            await (self._wake.wait() if registered else wait_at_most(UNREGISTERED_PERIOD, self._wake, self._clock))
 
     def mirrors_changed(self) -> None:
         """Somebody may have deleted a mirror pod."""

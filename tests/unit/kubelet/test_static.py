@@ -238,3 +238,31 @@ async def test_a_static_pod_may_select_its_node_before_that_is_registered(bench:
     static = from_object(static_pod(MANIFEST.replace("containers", f"{selector}containers"), "/m", "node-1", 0.0))
     bench.agent.fleet.on_change(static.uid, static)
     await bench.until(lambda: "start a-0" in bench.runtime.calls, 5)
+
+
+async def test_manifests_are_followed_while_the_apiserver_hangs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The manifest that somebody repairs may be that of the apiserver."""
+    api, asked, found = FakeApi(), asyncio.Event(), list[str]()
+
+    async def hang(path: str, body: Obj) -> None:
+        asked.set()
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(api, "create", hang)
+    static = StaticPods(
+        folder=tmp_path,
+        node="node-1",
+        api=api,
+        clock=ManualClock(),
+        changed=lambda uid, pod: found.append(pod.metadata.name if pod else ""),
+        mirrors=list,
+        node_uid=lambda: "node-uid",
+    )
+    (tmp_path / "web.yaml").write_text(MANIFEST)
+    running = spawn(static.run(), "static pods")
+    await asked.wait()
+    (tmp_path / "db.yaml").write_text(MANIFEST.replace("web", "db"))
+    await until(lambda: found == ["web-node-1", "db-node-1"])
+    running.cancel()

@@ -215,9 +215,10 @@ class PodWorker:
                     self._retry = RETRY
                 _troubles.over(self.pod.full_name)
                 metrics.WORKER_SECONDS.observe(self._parts.clock.monotonic() - began, stage.value)
-            except TimeoutError:
-                self._alarm.ring()
             except Exception as error:  # noqa: BLE001 - one pod's trouble stays its own, and its end is tried again
+                if isinstance(error, TimeoutError) and self._guard is not None and self._guard.expired():
+                    self._alarm.ring()
+                    continue
                 self._report(error)
                 self._again_in(self._retry)
                 self._retry = min(self._retry * 2, MAX_RETRY)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import errno
 import json
 import os
 from dataclasses import replace
@@ -129,3 +130,17 @@ async def test_a_pod_with_a_runtime_class_gets_a_new_sandbox_without_the_apiserv
     await bench.runtime.stop_sandbox(worker.seen.sandboxes[0].id)
     await bench.until(lambda: bench.runtime.find("a") is not first)
     assert (worker.seen.sandboxes[0].ready, worker.seen.sandboxes[0].handler) == (True, "crun")
+
+
+async def test_a_file_system_that_times_out_is_named_and_not_asked_again_at_once(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Python raises TimeoutError for it, as for a round that is interrupted."""
+    set_up = AsyncMock(side_effect=[OSError(errno.ETIMEDOUT, "Connection timed out"), None])
+    monkeypatch.setattr(bench.agent.volumes, "set_up", set_up)
+    path = bench.pod("a")
+    await settled()
+    assert set_up.await_count == 1
+    assert "Connection timed out" in caplog.text
+    monkeypatch.undo()
+    await bench.until(lambda: bench.phase(path) == "Running")

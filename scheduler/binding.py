@@ -68,11 +68,11 @@ class Cluster:
                     answer = await self._client.patch(path, body, STRATEGIC)
                     head["resourceVersion"] = answer["metadata"]["resourceVersion"]
                 status["allocation"] = {**one.allocation, "allocationTimestamp": timestamps.format(now)}
-            await self._client.patch(f"{path}/status", {"metadata": head, "status": status}, STRATEGIC)
+            answer = await self._client.patch(f"{path}/status", {"metadata": head, "status": status}, STRATEGIC)
             if one.extended is not None:  # last: on a node with a device plugin, the pod needs no claim
                 own = {"requestMappings": one.extended.mappings, "resourceClaimName": meta.name}
                 await self._patch_status(pod, {"extendedResourceClaimStatus": own})
-            claims.append(claim)
+            claims.append(convert(answer, ResourceClaim))
         return claims
 
     async def release_devices(self, claim: ResourceClaim) -> None:

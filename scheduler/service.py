@@ -364,18 +364,21 @@ class SchedulerService:
         E2E_SECONDS.observe(now - started, "scheduled", pod.pod.spec.schedulerName)
         SLI_SECONDS.observe(now - (waiting.active_since or 0.0), attempts)
         self._cluster.event(pod.pod, "Normal", "Scheduled", f"Successfully assigned {pod.key} to {node}")
+        if devices and await self._device_state.forget(devices, [int(c.metadata.resourceVersion) for c in reserved]):
+            self._moved(queue.DEVICES_CHANGED)
 
     async def _forget(self, devices: Sequence[Reservation]) -> None:
         """Claims may have got them nevertheless: nobody else can, before the watch has shown all that was written."""
         while True:
             with SuppressFailures():
+                found = []
                 for path, _, name in (one.claim.path.rpartition("/") for one in devices):
                     # The apiserver chooses the name of a claim for extended resources.
-                    found = await self._cluster.read(f"{path}?fieldSelector=metadata.name={name}" if name else path)
-                    await self._device_state.until([int(one["metadata"]["resourceVersion"]) for one in found["items"]])
+                    listed = await self._cluster.read(f"{path}?fieldSelector=metadata.name={name}" if name else path)
+                    found += listed["items"]
                 break
             await self._clock.sleep(self.queue.backoff[0])
-        self._device_state.forget(devices)
+        await self._device_state.forget(devices, [int(one["metadata"]["resourceVersion"]) for one in found])
 
     async def _nominate_in_api(self, pod: PodInfo, node: str) -> None:
         with SuppressFailures():  # only others would miss it

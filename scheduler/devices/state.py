@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import chain
 
 from msgspec import convert, structs
@@ -15,7 +16,7 @@ from scheduler.devices.pools import InUse, Pool, in_use, newest
 from scheduler.queue import DEVICE_CLASS_CHANGED, DEVICES_CHANGED
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Reservation:
     """What is written before the pod is bound: the claim's devices if it has none yet, and the pod as a consumer."""
 
@@ -23,6 +24,10 @@ class Reservation:
     allocation: Obj | None = None
     #: The claim is to be created first.
     extended: ExtendedClaim | None = None
+
+    @cached_property
+    def results(self) -> Sequence[devices.DeviceResult]:
+        return convert(self.allocation["devices"]["results"], list[devices.DeviceResult]) if self.allocation else ()
 
 
 class DeviceState:
@@ -32,7 +37,7 @@ class DeviceState:
         self._slices = informers.of(devices.SLICES, devices.ResourceSlice)
         self._rules = informers.of(devices.TAINT_RULES, devices.DeviceTaintRule)
         #: By the claim's uid: what was decided for it and is not in the API yet, and what it has there.
-        self._pending: dict[str, Sequence[devices.DeviceResult]] = {}
+        self._pending: dict[str, Reservation] = {}
         self._held: dict[str, Sequence[devices.DeviceResult]] = {}
         #: The present pools by the name of their only node, "" for the others; None if they have changed.
         self._current: dict[str, list[Pool]] | None = None
@@ -109,13 +114,13 @@ class DeviceState:
 
     @property
     def used(self) -> InUse:
-        return in_use(chain(*self._held.values(), *self._pending.values()))
+        return in_use(chain(*self._held.values(), *(one.results for one in self._pending.values())))
 
     def has_conditions(self, claim: devices.ResourceClaim) -> bool:
         """Whether its devices must become usable before a pod is bound."""
         keys = claim.metadata.uid, *_pods_with_extended(claim)
-        known = [one for key in keys for each in (self._held, self._pending) for one in each.get(key, ())]
-        return any(one.bindingConditions for one in known)
+        known = (self._pending[key].results if key in self._pending else self._held.get(key, ()) for key in keys)
+        return any(one.bindingConditions for one in chain(*known))
 
     async def until_usable(self, claims: Sequence[devices.ResourceClaim], timeout: float) -> None:
         """Raises ValueError if a device will not become usable, and after `timeout` seconds."""
@@ -135,19 +140,14 @@ class DeviceState:
         return claim.metadata.uid in self._pending
 
     def assume(self, reservations: Sequence[Reservation]) -> None:
-        for one in reservations:
-            if one.allocation is not None:
-                results = one.allocation["devices"]["results"]
-                self._pending[_key(one)] = convert(results, list[devices.DeviceResult])
+        self._pending |= {_key(one): one for one in reservations if one.allocation is not None}
 
-    async def until(self, revisions: Sequence[int]) -> None:
-        """Returns when the watch has shown these of claims."""
-        await self._claims.wait_for(lambda: self._claims.revision >= max(revisions, default=0))
-
-    def forget(self, reservations: Sequence[Reservation]) -> None:
-        """Their pod could not be bound."""
-        for one in reservations:
-            self._pending.pop(_key(one), None)
+    async def forget(self, reservations: Sequence[Reservation], written: Sequence[int]) -> bool:
+        """Waits until the watch has passed the revisions of claims that were `written`, maybe in a gap. Returns whether
+        that frees devices.
+        """
+        await self._claims.wait_for(lambda: self._claims.revision >= max(written, default=0))
+        return bool([self._pending.pop(_key(one)) for one in reservations if self._pending.get(_key(one)) is one])
 
 
 def _key(reservation: Reservation) -> str:

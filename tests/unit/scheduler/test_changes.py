@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from kubeclient.views import Namespace
 from scheduler.views import PodStatus
+from tests.unit.scheduler.test_devices import Lab
 from tests.unit.scheduler.test_service import World, world
-from tests.unit.scheduler.worlds import make_node, make_pod
+from tests.unit.scheduler.worlds import WRITTEN, make_node, make_pod
 
 __all__ = ["world"]
 HOST = "kubernetes.io/hostname"
@@ -78,3 +79,17 @@ async def test_no_pod_relies_on_a_nominated_one_that_may_never_come(world: World
     world.service.on_pod(low, None)
     await world.settle(10.0)
     assert world.cluster.bound == {"high": "b", "p": "a"}
+
+
+async def test_a_device_is_free_if_its_claim_got_it_and_gave_it_back_during_a_gap(world: World) -> None:
+    lab = Lab(world)
+    lab.offer("a", [{"name": "only"}])
+    lab.offer("b", [])
+    for claim in ("c0", "c1"):
+        lab.claim(claim)
+    assert (await lab.pod("p0", "c0"), await lab.pod("p1", "c1")) == ("a", "")
+    await world.settle(1.0)
+    assert "p1" not in world.cluster.bound
+    lab.claim("c0", revision=str(int(WRITTEN) + 1))
+    await world.settle(10.0)
+    assert world.cluster.bound["p1"] == "a"

@@ -115,6 +115,10 @@ class MemoryStorage(Storage):
         return [one for one in mine if one.spec.claimRef is None or one.spec.claimRef.names(claim)]
 
 
+#: The resourceVersion of a claim that has got its devices.
+WRITTEN = "100"
+
+
 class RecordingCluster(Cluster):
     def __init__(self) -> None:
         self.bound: dict[str, str] = {}
@@ -153,7 +157,7 @@ class RecordingCluster(Cluster):
             self.configured[one.claim.metadata.name] = [config.get("requests") for config in configs]
         made = (one.claim.metadata for one in reservations)
         named = (structs.replace(meta, name=meta.name or "made", uid=meta.uid or "uid-made") for meta in made)
-        return [ResourceClaim(meta) for meta in named]
+        return [ResourceClaim(structs.replace(meta, resourceVersion=WRITTEN)) for meta in named]
 
     async def release_devices(self, claim: ResourceClaim) -> None:
         self.released.append(claim.metadata.name)

@@ -6,7 +6,7 @@ evictions and reports wait for the network.
 """
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Awaitable, Sequence
 
 from msgspec.structs import replace
 
@@ -15,7 +15,7 @@ from component_base import durations
 from component_base.clock import Clock
 from component_base.rng import Rng
 from component_base.tallies import Counter, Durations, Gauge
-from component_base.tasks import spawn, wait_at_most
+from component_base.tasks import first_of, spawn, wait_at_most
 from component_base.troubles import Troubles
 from kubeclient.agreements.devices import ResourceClaim
 from kubeclient.failures import SuppressFailures, failures
@@ -97,7 +97,8 @@ class SchedulerService:
         self._namespaces: Informer[Namespace] = informers.of("/api/v1/namespaces", Namespace)
         self._namespaces.add_handler(self.on_namespace)
         self._budgets = informers.of("/apis/policy/v1/poddisruptionbudgets", Budget)
-        informers.of("/api/v1/nodes", Node).add_handler(self.on_node)
+        self._nodes = informers.of("/api/v1/nodes", Node)
+        self._nodes.add_handler(self.on_node)
         informers.of("/api/v1/pods", Pod).add_handler(self.on_pod)
         self._storage.on_change(lambda: self._moved(queue.STORAGE_CHANGED))
         self._device_state.on_change(self._moved)
@@ -385,33 +386,38 @@ class SchedulerService:
             await self._cluster.nominate(pod.pod, node)
 
     async def _until_usable(self, pod: PodInfo, claims: Sequence[ResourceClaim], node: str) -> None:
-        """Drivers may take minutes, in which others go on. Raises ValueError if the pod must be decided again."""
+        """Raises ValueError if the pod must be decided again."""
         message = f"waiting for binding conditions for device on node {node}"
         self._cluster.event(pod.pod, "Normal", "BindingConditionsPending", message)
         args = self._profiles[pod.pod.spec.schedulerName].arguments["DynamicResources"]
-        self._written()
+        timeout = durations.parse_duration(args.get("bindingTimeout", "10m"))
         try:
-            await self._device_state.until_usable(claims, durations.parse_duration(args.get("bindingTimeout", "10m")))
+            await self._wait_on(node, self._device_state.until_usable(claims, timeout))
         except ValueError:
             for claim in claims:
                 present = self._device_state.claim(claim.metadata.key)
                 if present is not None and not present.has_users_besides(pod.uid):
                     await self._release(present)  # other devices may be better
             raise
-        finally:
-            self._writing += 1
 
     async def _until_bound(self, pod: PodInfo, bindings: Sequence[Binding], node: str) -> None:
-        """Provisioners may take minutes, in which others go on. Raises ValueError if the pod must be decided again."""
-        self._written()
+        """Raises ValueError if the pod must be decided again."""
+        args = self._profiles[pod.pod.spec.schedulerName].arguments["VolumeBinding"]
         try:
-            args = self._profiles[pod.pod.spec.schedulerName].arguments["VolumeBinding"]
-            await self._storage.until_bound(bindings, node, args.get("bindTimeoutSeconds", 600.0))
+            await self._wait_on(node, self._storage.until_bound(bindings, node, args.get("bindTimeoutSeconds", 600.0)))
+            self._volumes.check(bindings, self.cache.table, node)
         except ValueError as error:
             raise ValueError(f"binding volumes: {error}") from None
+
+    async def _wait_on(self, node: str, work: Awaitable[None]) -> None:
+        """Drivers and provisioners may take minutes, in which others go on. Raises ValueError if the node goes."""
+        self._written()
+        try:
+            await first_of(work, self._nodes.wait_for(lambda: node not in self.cache.table.rows))
         finally:
             self._writing += 1
-        self._volumes.check(bindings, self.cache.table, node)
+        if node not in self.cache.table.rows:
+            raise ValueError(f'failed to get node "{node}": node "{node}" not found')
 
     async def _release(self, claim: ResourceClaim) -> None:
         with SuppressFailures():  # the pod's next decision tries again

@@ -47,8 +47,8 @@ class VolumeBinding:
         for one in bindings:
             claim = self._storage.claim(one.claim.metadata.key)
             volume = self._storage.volume(claim.spec.volumeName) if claim is not None else None
-            if volume is not None and not (node in table.rows and _reaches(volume, table, node)):
-                where = f'binding volumes: pv "{volume.metadata.name}" node affinity doesn\'t match node "{node}"'
+            if volume is not None and not _reaches(volume, table, node):
+                where = f'pv "{volume.metadata.name}" node affinity doesn\'t match node "{node}"'
                 raise ValueError(f"{where}: no matching NodeSelectorTerms")
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:

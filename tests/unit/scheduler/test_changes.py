@@ -2,13 +2,16 @@
 
 from typing import Any
 
+import msgspec
 import pytest
 from msgspec.structs import replace
 
+from kubeclient.agreements.volumes import CLAIMS, CLASSES, Claim, StorageClass
+from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
-from scheduler.views import PodStatus
+from scheduler.views import Node, PodStatus
 from tests.unit.scheduler.test_devices import Lab
-from tests.unit.scheduler.test_service import World, world
+from tests.unit.scheduler.test_service import SLOW, World, world
 from tests.unit.scheduler.worlds import WRITTEN, make_node, make_pod
 
 __all__ = ["world"]
@@ -93,3 +96,25 @@ async def test_a_device_is_free_if_its_claim_got_it_and_gave_it_back_during_a_ga
     lab.claim("c0", revision=str(int(WRITTEN) + 1))
     await world.settle(10.0)
     assert world.cluster.bound["p1"] == "a"
+
+
+@pytest.mark.parametrize("plugin", ["VolumeBinding", "DynamicResources"])
+async def test_a_pod_does_not_wait_for_the_volumes_or_devices_of_a_deleted_node(world: World, plugin: str) -> None:
+    lab, node = Lab(world), {"metadata": {"name": "c"}, "status": {"allocatable": {"pods": "9"}}}
+    world.show("/api/v1/nodes", Node, node)
+    for other in "ab":
+        world.service.on_node(make_node(other), None)
+    if plugin == "VolumeBinding":
+        world.show(CLASSES, StorageClass, SLOW)
+        named = {"name": "data", "namespace": "default", "uid": "u"}
+        world.show(CLAIMS, Claim, {"metadata": named, "spec": {"storageClassName": "slow"}})
+        await lab.pod("p", volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}])
+    else:
+        lab.offer("c", [{"name": "d", "bindingConditions": ["x.dev/on"], "bindingFailureConditions": ["x.dev/off"]}])
+        lab.claim("gpu")
+        await lab.pod("p", "gpu")
+    assert world.cluster.nominated == {"p": "c"}
+    world.informers.of("/api/v1/nodes", Node).apply(WatchEvent("DELETED", msgspec.json.encode(node)))
+    await world.settle()
+    assert world.cluster.nominated == {"p": ""}
+    assert 'failed to get node "c"' in world.cluster.conditions["p"]

@@ -51,8 +51,8 @@ class Opinion:
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         reasons: dict[str, Mask] = {}
-        for node, reason in self._refused.items():
-            reasons.setdefault(reason, np.zeros(table.size, dtype=np.bool_))[table.rows[node]] = True
+        for node in table.rows.keys() & self._refused:  # a node may have gone while an extender was asked
+            reasons.setdefault(self._refused[node], np.zeros(table.size, dtype=np.bool_))[table.rows[node]] = True
         return FilterResult(reasons)
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores:

@@ -1,6 +1,8 @@
 """Pods are placed by what is true now: after changes of labels, gaps in the watch, and beside nominated pods."""
 
+from collections.abc import Sequence
 from typing import Any
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -9,6 +11,8 @@ from msgspec.structs import replace
 from kubeclient.agreements.volumes import CLAIMS, CLASSES, Claim, StorageClass
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
+from scheduler.extenders import Opinion
+from scheduler.preemption import Preemption
 from scheduler.views import Node, PodStatus
 from tests.unit.scheduler.test_devices import Lab
 from tests.unit.scheduler.test_service import SLOW, World, world
@@ -118,3 +122,20 @@ async def test_a_pod_does_not_wait_for_the_volumes_or_devices_of_a_deleted_node(
     await world.settle()
     assert world.cluster.nominated == {"p": ""}
     assert 'failed to get node "c"' in world.cluster.conditions["p"]
+
+
+async def test_a_node_may_be_deleted_while_an_extender_is_asked_about_victims(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def displace(*_: object) -> Sequence[Preemption]:
+        world.service.on_node(make_node("b"), None)
+        return []
+
+    opinion = Opinion({"b": ""}, {})
+    extenders = AsyncMock(concern=lambda pod: True, displace=displace, **{"judge.return_value": (opinion, opinion)})
+    monkeypatch.setattr(world.service, "_extenders", extenders)
+    world.add_nodes("a", "b", cpu="1")
+    world.service.on_pod(None, make_pod("low", cpu="1", node="a"))
+    world.service.on_pod(None, replace(make_pod("p", cpu="1", priority=9), status=PodStatus(nominatedNodeName="a")))
+    await world.settle()
+    assert "no candidate node for preemption" in world.cluster.conditions["p"]

@@ -310,8 +310,12 @@ class SchedulerService:
         Returns the pods that lose their own nomination: less important ones on the same node, or the pod itself.
         """
         if chosen is None:
-            gave_up = pod.uid in self.cache.nominated and not preemption.hindrance(pod, self.cache, profile)
-            return [self.cache.nominated.pop(pod.uid).pod.pod] if gave_up else []
+            # After a failed eviction, binding or write, only the pod itself may still name a node.
+            is_nominated = pod.uid in self.cache.nominated or pod.pod.status.nominatedNodeName
+            if not is_nominated or preemption.hindrance(pod, self.cache, profile):
+                return []
+            self.cache.nominated.pop(pod.uid, None)
+            return [pod.pod]
         there = {uid: other.pod for uid, other in self.cache.nominated.items() if other.node == chosen.node}
         lost = [uid for uid, other in there.items() if other.priority < pod.priority]
         victims = frozenset(victim.uid for victim in chosen.victims)

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
+from apimachinery.errors import service_unavailable
 from kubeclient.agreements.volumes import CLAIMS, CLASSES, Claim, StorageClass
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
@@ -139,3 +140,19 @@ async def test_a_node_may_be_deleted_while_an_extender_is_asked_about_victims(
     world.service.on_pod(None, replace(make_pod("p", cpu="1", priority=9), status=PodStatus(nominatedNodeName="a")))
     await world.settle()
     assert "no candidate node for preemption" in world.cluster.conditions["p"]
+
+
+async def test_a_pod_for_which_no_room_is_made_any_more_does_not_stay_nominated(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An autoscaler adds no node for a pod that names one."""
+    monkeypatch.setattr(world.cluster, "evict", AsyncMock(side_effect=service_unavailable("busy")))
+    world.add_nodes("a", cpu="1")
+    world.service.on_pod(None, make_pod("low", cpu="1", node="a"))
+    high = make_pod("high", cpu="1", priority=100)
+    world.service.on_pod(None, replace(high, status=PodStatus(nominatedNodeName="a")))
+    await world.settle()
+    assert world.cluster.nominated == {"high": "a"}
+    world.service.on_node(make_node("a"), None)
+    await world.settle(10.0)
+    assert world.cluster.nominated == {"high": ""}

@@ -16,6 +16,7 @@ the cost depends on the number of pods that it moves.
 import heapq
 from dataclasses import dataclass, field
 from enum import Enum
+from itertools import count
 
 from scheduler.pod_info import PodInfo
 
@@ -53,7 +54,7 @@ class SchedulingQueue:
     _held: dict[frozenset[str], dict[str, Waiting]] = field(default_factory=dict)  # unschedulable, by `blocked_by`
     _in_flight: dict[str, Waiting] = field(default_factory=dict)
     _counts: dict[QueuePlace, int] = field(default_factory=lambda: dict.fromkeys(QueuePlace, 0))
-    _tickets: int = 0
+    _tickets: "count[int]" = field(default_factory=lambda: count(1))
 
     def set_pod(self, pod: PodInfo, now: float) -> None:
         """A new or changed pod without a node, from the watch. A changed one may fit now."""
@@ -82,8 +83,7 @@ class SchedulingQueue:
                 self._enter(self.waiting[uid], now, first=False)
         while self._active:
             _, _, ticket, uid = heapq.heappop(self._active)
-            found = self.waiting.get(uid)
-            if found is not None and found.place is QueuePlace.ACTIVE and found.ticket == ticket:
+            if self._is_current(ticket, uid) and (found := self.waiting[uid]).place is QueuePlace.ACTIVE:
                 self._put(found, QueuePlace.IN_FLIGHT)
                 found.attempts += 1
                 found.moved_meanwhile = False
@@ -120,7 +120,7 @@ class SchedulingQueue:
         return self._timed[0][0] if self._timed else None
 
     def counts(self) -> dict[str, int]:
-        return {place.value: count for place, count in self._counts.items()}
+        return {place.value: number for place, number in self._counts.items()}
 
     def _enter(self, found: Waiting, now: float, first: bool) -> None:
         if found.pod.pod.spec.schedulingGates or found.pod.awaits_claims:
@@ -128,7 +128,7 @@ class SchedulingQueue:
         elif first or found.ready_at <= now:
             self._put(found, QueuePlace.ACTIVE)
             found.active_since = now if found.active_since is None else found.active_since
-            found.ticket = self._ticket()
+            found.ticket = next(self._tickets)
             heapq.heappush(self._active, (-found.pod.priority, found.arrived, found.ticket, found.pod.uid))
         else:
             self._put(found, QueuePlace.BACKOFF)
@@ -154,12 +154,8 @@ class SchedulingQueue:
             self._held.setdefault(found.blocked_by, {})[uid] = found
 
     def _wake_at(self, found: Waiting, due: float) -> None:
-        found.ticket = self._ticket()
+        found.ticket = next(self._tickets)
         heapq.heappush(self._timed, (due, found.ticket, found.pod.uid))
-
-    def _ticket(self) -> int:
-        self._tickets += 1
-        return self._tickets
 
     def _is_current(self, ticket: int, uid: str) -> bool:
         found = self.waiting.get(uid)

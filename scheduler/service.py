@@ -229,8 +229,7 @@ class SchedulerService:
             self._room.set()
 
     async def schedule(self, waiting: Waiting) -> None:
-        """Decides one pod and starts the resulting writes, which call `_written` at their end."""
-        self._writing += 1
+        """Decides one pod and starts the resulting writes."""
         try:
             await self._decide(waiting)
         except Exception as error:  # noqa: BLE001 - one odd pod must not end the scheduler for all others
@@ -243,7 +242,6 @@ class SchedulerService:
             self.queue.failed(waiting.pod.uid, frozenset(), self._clock.monotonic())
             self._cluster.event(waiting.pod.pod, "Warning", "FailedScheduling", text)
             self._reports.put(waiting.pod.pod, text, "SchedulerError")
-            self._written()
 
     async def _decide(self, waiting: Waiting) -> None:
         started, name = self._clock.monotonic(), waiting.pod.pod.spec.schedulerName
@@ -254,7 +252,6 @@ class SchedulerService:
             opinions = await self._extenders.judge(waiting.pod, self.cache.table, nodes)
             profile, alike = profile.joined(*opinions), None
             if waiting.pod.uid not in self.queue.waiting:  # meanwhile it was deleted, or somebody else has bound it
-                self._written()
                 return
         nomination = self.cache.nominated.get(waiting.pod.uid)
         with self.cache.nominated_counted(waiting.pod):
@@ -271,6 +268,7 @@ class SchedulerService:
         self.cache.assume(waiting.pod, decision.node)
         self.cache.nominated.pop(waiting.pod.uid, None)
         self._reports.drop(waiting.pod.uid)
+        self._writing += 1
         spawn(self._bind(waiting, decision.node, bindings, reservations, started), f"bind {waiting.pod.key}")
 
     async def _refuse(self, pod: PodInfo, decision: SchedulingDecision, profile: Profile) -> None:
@@ -288,7 +286,6 @@ class SchedulerService:
             except failures(ExtenderError) as error:
                 sentence = str(error)
             if pod.uid not in self.queue.waiting:
-                self._written()
                 return
         losers = self._nominate(pod, chosen, profile)
         self.queue.failed(pod.uid, decision.blocked_by, self._clock.monotonic())
@@ -302,7 +299,6 @@ class SchedulerService:
         self._reports.put(pod.pod, message)
         if chosen is not None or losers:
             self._evictions.put(pod.pod, chosen, losers)
-        self._written()
 
     def _nominate(self, pod: PodInfo, chosen: preemption.Preemption | None, profile: Profile) -> list[Pod]:
         """Records the node on which room is made for the pod (`chosen`), or that there is none.

@@ -36,9 +36,8 @@ class ConvertedCache(ResourceCache):
         self._convert = convert
         self._give_up = give_up
         self._queue: deque[Event | Whole] = deque()
-        self._working = False
         self._failure: Exception | None = None
-        self._waiting: list[asyncio.Future[None]] = []
+        self._progressed = asyncio.Event()
 
     async def native(self, values: Sequence[bytes]) -> list[bytes]:
         return await self._convert(values)
@@ -49,16 +48,14 @@ class ConvertedCache(ResourceCache):
         return list(page)
 
     def load(self, items: Iterable[Item | CacheEntry], revision: int, now: float, began: int = 0) -> None:
-        self._queue.append(([item for item in items if not isinstance(item, CacheEntry)], revision, now, began))
-        self._work()
+        self._put(([item for item in items if not isinstance(item, CacheEntry)], revision, now, began))
 
     def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
-        self._queue.append((key, value, revision, lease, now))
-        self._work()
+        self._put((key, value, revision, lease, now))
 
-    def _work(self) -> None:
-        if not self._working and self._failure is None:
-            self._working = True
+    def _put(self, work: Event | Whole) -> None:
+        self._queue.append(work)
+        if len(self._queue) == 1 and self._failure is None:  # work stays in the queue until it is done
             spawn(self._drain(), f"convert {self.prefix}")
 
     async def _drain(self) -> None:
@@ -70,7 +67,7 @@ class ConvertedCache(ResourceCache):
                     self._queue.popleft()
                 else:
                     await self._apply()
-                self._tell_waiting()
+                self._progressed.set()
         except Exception as error:  # noqa: BLE001 - whatever it was, those who wait must hear of it
             log.warning("objects under %s cannot be converted: %s", self.prefix, error)
             self._failure = error
@@ -78,9 +75,7 @@ class ConvertedCache(ResourceCache):
             for reset in list(self.resets):
                 reset()
             self._give_up(self)
-            self._tell_waiting()
-        finally:
-            self._working = False
+            self._progressed.set()
 
     async def _load(self, items: list[Item], revision: int, now: float, began: int) -> None:
         done: list[Item] = []
@@ -102,12 +97,6 @@ class ConvertedCache(ResourceCache):
             self._queue.popleft()
             super().apply(key, None if value is None else next(values), revision, lease, now)
 
-    def _tell_waiting(self) -> None:
-        waiting, self._waiting = self._waiting, []
-        for one in waiting:
-            if not one.done():
-                one.set_result(None)
-
     # -- Called by requests
 
     def at(self, revision: int) -> int:
@@ -121,8 +110,7 @@ class ConvertedCache(ResourceCache):
     async def progress(self) -> None:
         """Returns when more has been applied. Raises the conversion's error if it failed."""
         if self._failure is None and self._queue:
-            waiting: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-            self._waiting.append(waiting)
-            await waiting
+            self._progressed.clear()
+            await self._progressed.wait()
         if self._failure is not None:
             raise self._failure

@@ -53,7 +53,6 @@ _DEPENDENT = frozenset(
 )
 #: Forwarded client requests have no term.
 _TERMLESS = frozenset({MessageType.PROPOSE, MessageType.READ_INDEX})
-_FROM_LEADER = frozenset({MessageType.APPEND, MessageType.HEARTBEAT, MessageType.SNAPSHOT})
 #: Ticks from one member's turn to the next: enough for an election, so that the next member need not stand, too.
 _TURN_TICKS = 3
 
@@ -311,29 +310,22 @@ class Raft:
 
 Handler = Callable[[Raft, Message], object]
 
+_FROM_LEADER: dict[MessageType, Handler] = {
+    MessageType.APPEND: following.handle_append,
+    MessageType.HEARTBEAT: following.handle_heartbeat,
+    MessageType.SNAPSHOT: following.handle_snapshot,
+}
 HANDLERS: dict[Role, dict[MessageType, Handler]] = {
     Role.FOLLOWER: {
         MessageType.PROPOSE: following.forward_proposal,
-        MessageType.APPEND: following.handle_append,
-        MessageType.HEARTBEAT: following.handle_heartbeat,
-        MessageType.SNAPSHOT: following.handle_snapshot,
+        **_FROM_LEADER,
         MessageType.TRANSFER_LEADER: following.forward_transfer,
         MessageType.TIMEOUT_NOW: following.handle_timeout_now,
         # No READ_INDEX: the answer could not find its way back through a third member, so the requester repeats it.
         MessageType.READ_INDEX_RESPONSE: following.handle_read_response,
     },
-    Role.PRE_CANDIDATE: {
-        MessageType.APPEND: following.handle_append,
-        MessageType.HEARTBEAT: following.handle_heartbeat,
-        MessageType.SNAPSHOT: following.handle_snapshot,
-        MessageType.PRE_VOTE_RESPONSE: voting.handle_response,
-    },
-    Role.CANDIDATE: {
-        MessageType.APPEND: following.handle_append,
-        MessageType.HEARTBEAT: following.handle_heartbeat,
-        MessageType.SNAPSHOT: following.handle_snapshot,
-        MessageType.VOTE_RESPONSE: voting.handle_response,
-    },
+    Role.PRE_CANDIDATE: {**_FROM_LEADER, MessageType.PRE_VOTE_RESPONSE: voting.handle_response},
+    Role.CANDIDATE: {**_FROM_LEADER, MessageType.VOTE_RESPONSE: voting.handle_response},
     Role.LEADER: {
         MessageType.PROPOSE: lambda raft, message: leading.propose(
             raft, [(one.data, one.kind) for one in message.entries]

@@ -163,16 +163,13 @@ class PodFleet:
         for container in await parts.runtime.list_containers():
             held[container.labels.get(POD_UID, "")] = _pod_of(container.labels, container.annotations)
         held.pop("", None)
-        for uid, pod in held.items():
+        for uid, pod in ({uid: _pod_of({POD_UID: uid}, {}) for uid in parts.volumes.present()} | held).items():
             if uid not in self.workers and uid not in self._orphans:
                 self._orphans.add(uid)
-                metrics.ORPHANS.add()
-                log.info("stopping %s, which is no pod of this node any more", pod.full_name)
+                if uid in held:
+                    metrics.ORPHANS.add()
+                    log.info("stopping %s, which is no pod of this node any more", pod.full_name)
                 spawn(self._bury(pod), f"orphan {pod.full_name}")
-        for uid in parts.volumes.present():
-            if uid not in self.workers and uid not in held and uid not in self._orphans:
-                self._orphans.add(uid)
-                spawn(self._bury(_pod_of({POD_UID: uid}, {})), f"volumes of pod {uid}")
         known = ChainMap[str, Any](self.workers, held)  # also has pods that come meanwhile
         await asyncio.to_thread(_sweep_files, parts, known)
         await parts.devices.release_unknown(known)

@@ -19,7 +19,7 @@ RELIST_BESIDE_EVENTS = 300.0
 HEALTHY_WITHIN = 180.0
 
 #: uid -> (id, state) of its sandboxes and containers.
-Picture = Mapping[str, frozenset[tuple[str, int]]]
+Picture = Mapping[str, set[tuple[str, int]]]
 
 
 class Pleg:
@@ -55,10 +55,8 @@ class Pleg:
         self._looked_at = began
         try:
             found: dict[str, set[tuple[str, int]]] = {}
-            for sandbox in await self._runtime.list_sandboxes():
-                found.setdefault(sandbox.labels.get(POD_UID, ""), set()).add((sandbox.id, sandbox.state))
-            for container in await self._runtime.list_containers():
-                found.setdefault(container.labels.get(POD_UID, ""), set()).add((container.id, container.state))
+            for one in (await self._runtime.list_sandboxes()) + (await self._runtime.list_containers()):
+                found.setdefault(one.labels.get(POD_UID, ""), set()).add((one.id, one.state))
         except RuntimeFailure as failure:
             if not self._failing:
                 log.warning("cannot list the runtime's containers: %s", failure)
@@ -68,10 +66,9 @@ class Pleg:
         self._active_at = self._clock.monotonic()
         metrics.RELIST_SECONDS.observe(self._active_at - began)
         found.pop("", None)
-        picture = {uid: frozenset(members) for uid, members in found.items()}
-        before, self._last = self._last, picture
-        for uid in before.keys() | picture.keys():
-            if before.get(uid) != picture.get(uid):
+        before, self._last = self._last, found
+        for uid in before.keys() | found.keys():
+            if before.get(uid) != found.get(uid):
                 self._changed(uid)
         return True
 

@@ -112,7 +112,11 @@ class StaticPods:
     async def _follow_folder(self) -> None:
         while True:
             self._read_again.clear()
-            self.take(await asyncio.to_thread(self._read))
+            before, self._pods = self._pods, await asyncio.to_thread(self._read)
+            for uid in before.keys() - self._pods.keys():
+                self._changed(uid, None)
+            for uid in self._pods.keys() - before.keys():
+                self._changed(uid, from_object(self._pods[uid]))
             self.loaded.set()
             self._wake.set()
             await wait_at_most(PERIOD, self._read_again, self._clock)
@@ -154,13 +158,6 @@ class StaticPods:
                 continue
             found[name] = self._pods.get(meta["uid"], pod)
         return {pod["metadata"]["uid"]: pod for pod in found.values()}
-
-    def take(self, found: dict[str, Obj]) -> None:
-        before, self._pods = self._pods, found
-        for uid in before.keys() - found.keys():
-            self._changed(uid, None)
-        for uid in found.keys() - before.keys():
-            self._changed(uid, from_object(found[uid]))
 
     async def _mirror(self, pod: Obj) -> None:
         """Creates a missing mirror pod. If another object has its name, the next round removes that."""

@@ -53,18 +53,14 @@ class DeviceState:
             informer.add_key_handler(lambda key: callback(DEVICES_CHANGED))
 
     def _claim_changed(self, old: devices.ResourceClaim | None, new: devices.ResourceClaim | None) -> None:
-        if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
+        if old is not None:
             self._held.pop(old.metadata.uid, None)
-            self._pending.pop(old.metadata.uid, None)
-        if new is None:
-            return
-        allocation = new.status.allocation
-        if allocation is None:
-            self._held.pop(new.metadata.uid, None)
-            return
-        for uid in (new.metadata.uid, *_pods_with_extended(new)):
-            self._pending.pop(uid, None)
-        self._held[new.metadata.uid] = allocation.devices.results
+            if new is None or new.metadata.uid != old.metadata.uid:
+                self._pending.pop(old.metadata.uid, None)
+        if new is not None and (allocation := new.status.allocation) is not None:
+            for uid in (new.metadata.uid, *_pods_with_extended(new)):
+                self._pending.pop(uid, None)
+            self._held[new.metadata.uid] = allocation.devices.results
 
     def _offers_changed(self, old: object, new: object) -> None:
         self._current = None

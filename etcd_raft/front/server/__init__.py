@@ -10,7 +10,7 @@ from component_base.tasks import spawn
 from etcd_raft.front.server.access import Access, StoreLimits, drop_hidden_history
 from etcd_raft.front.server.auth import AuthService
 from etcd_raft.front.server.cluster import ClusterService
-from etcd_raft.front.server.contest import Contest, ElectionService, LockService
+from etcd_raft.front.server.contest import Contest, LockAndElectionService
 from etcd_raft.front.server.health import HealthService
 from etcd_raft.front.server.kv import KvService
 from etcd_raft.front.server.lease import LeaseService, Lessor
@@ -61,11 +61,9 @@ def services(
     }
     found = rpc_pb2.DESCRIPTOR.services_by_name
     hosted = [RpcService(found[name], handler) for name, handler in handlers.items()]
-    contest = Contest(access, rng)
-    hosted += [
-        RpcService(lock_pb2.DESCRIPTOR.services_by_name["Lock"], LockService(access, contest)),
-        RpcService(election_pb2.DESCRIPTOR.services_by_name["Election"], ElectionService(access, contest)),
-    ]
+    contests = LockAndElectionService(access, Contest(access, rng))
+    for file, name in ((lock_pb2, "Lock"), (election_pb2, "Election")):
+        hosted.append(RpcService(file.DESCRIPTOR.services_by_name[name], contests))
     health = HealthService(access, clock, frozenset(str(service.descriptor.full_name) for service in hosted))
     return [*hosted, RpcService(health_pb2.DESCRIPTOR.services_by_name["Health"], health)]
 

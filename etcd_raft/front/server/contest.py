@@ -146,7 +146,7 @@ class Contest:
         self.access.store.accounts.check(self.access.caller(context), prefix, prefix_end(prefix), READ)
 
 
-class LockService:
+class LockAndElectionService:
     def __init__(self, access: Access, contest: Contest) -> None:
         self.access = access
         self._contest = contest
@@ -162,12 +162,6 @@ class LockService:
     async def unlock(self, request: lock_pb2.UnlockRequest, context: CallContext) -> rpc_pb2.Done:
         await self.access.propose(rpc_pb2.DeleteRangeRequest(key=request.key), context)
         return rpc_pb2.Done(header=self.access.header_message())
-
-
-class ElectionService:
-    def __init__(self, access: Access, contest: Contest) -> None:
-        self.access = access
-        self._contest = contest
 
     @unary
     async def campaign(

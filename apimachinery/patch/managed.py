@@ -350,13 +350,6 @@ def _outline(obj: dict[str, Any]) -> dict[str, Any]:
     return outline
 
 
-def _create(info: ResourceInfo, new: dict[str, Any], manager: str, now: str, subresource: str) -> None:
-    """The creator owns all fields of an object that has no managedFields."""
-    if fields := _of_new(info, new):
-        metadata = new.setdefault("metadata", {})
-        metadata["managedFields"] = [_entry(manager, UPDATE, info.api_version, now, fields, subresource)]
-
-
 def update(
     info: ResourceInfo, old: dict[str, Any] | None, new: dict[str, Any], manager: str, now: str, subresource: str = ""
 ) -> None:
@@ -364,26 +357,20 @@ def update(
 
     `now` is the RFC 3339 time of the request. If nothing has changed, managedFields stay the same.
     """
-    if old is None and "managedFields" not in (new.get("metadata") or ()):
-        _create(info, new, manager, now, subresource)
-        return
     entries = (new.get("metadata") or {}).get("managedFields")
     held = ((old or {}).get("metadata") or {}).get("managedFields")
     reset = not subresource and (entries == [] or entries == [{}])
     own = {} if reset or subresource or entries == held else read(entries)
     managers = {} if reset else own or read(held, trusted=True)
-    bare_new = bare(new)
-    if not managers and old is not None:
+    if not managers:
         store(new, {})
-        return
-    if old is None and not managers:
-        new["metadata"].pop("managedFields")
-        _create(info, new, manager, now, subresource)
+        if old is None and (fields := _of_new(info, new)):  # the creator owns everything
+            new["metadata"]["managedFields"] = [_entry(manager, UPDATE, info.api_version, now, fields, subresource)]
         return
     before = bare(old) if old is not None else empty_object(root(info))
     identity, managers = manager_of(manager, UPDATE, info, subresource), in_reach(info, managers)
     try:
-        found = compared(info, managers, before, bare_new, ignored(info, subresource))
+        found = compared(info, managers, before, bare(new), ignored(info, subresource))
         managers = record(managers, found, identity, info.api_version, now)
     except (granular.KeyMissing, StatusError):  # of a webhook for conversions
         managers = {}

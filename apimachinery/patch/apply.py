@@ -1,8 +1,10 @@
 """Server-side apply: a client sends the fields it wants; the server merges them and records who owns which."""
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from apimachinery import Obj
 from apimachinery.alike import same
 from apimachinery.decode import parse, typed
 from apimachinery.errors import StatusError, apply_conflict, bad_request
@@ -72,7 +74,7 @@ def apply(
     `live` is None if the object is created. Raises StatusError 409, which names every field that another manager owns
     with another value, unless `force` takes these over. The caller applies defaults afterwards.
     """
-    root = managed.root(info)
+    info, root = _converting_kept(info), managed.root(info)
     current = managed.bare(live) if live is not None else {"apiVersion": info.api_version, "kind": info.kind}
     managers = managed.in_reach(info, _managers(info, live, current, root, now, subresource))
     entries = _metadata(config).get("managedFields")
@@ -117,6 +119,16 @@ def apply(
     result = result | {"metadata": dict(result.get("metadata") or {})}
     managed.store(result, managers)
     return last_applied.synced(result, config) if manager == last_applied.KUBECTL else result
+
+
+def _converting_kept(info: ResourceInfo) -> ResourceInfo:
+    """The same resource, whose conversions take objects with the marks of `as_stated`, too."""
+
+    def plain(convert: Callable[[Obj], Obj]) -> Callable[[Obj], Obj]:
+        return lambda obj: convert(granular.as_kept(obj))
+
+    conversions = {version: plain(convert) for version, convert in info.strategy.conversions.items()}
+    return replace(info, strategy=replace(info.strategy, conversions=conversions)) if conversions else info
 
 
 def _typed(info: ResourceInfo, config: dict[str, Any], root: Field) -> dict[str, Any]:

@@ -1,0 +1,78 @@
+"""Server-side apply over time: in several versions, and when kubectl moves to it from client-side apply."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Any
+
+import orjson
+import pytest
+
+from apimachinery import Obj
+from apimachinery.patch.apply import apply
+from apimachinery.resources import ResourceInfo
+from kinds.custom.version import CustomVersion
+from kinds.resources import require
+
+T1, T2 = "2026-01-01T00:00:01Z", "2026-01-01T00:00:02Z"
+TEXTS: Obj = {"type": "array", "items": {"type": "string"}}
+SET: Obj = {**TEXTS, "x-kubernetes-list-type": "set"}
+
+
+def things(*parts: Obj) -> list[ResourceInfo]:
+    """The versions v1, v2, … of a custom kind, each with its own schema of `spec.part`."""
+
+    def version(name: str, part: Obj) -> CustomVersion:
+        root = {"type": "object", "properties": {"spec": {"type": "object", "properties": {"part": part}}}}
+        return CustomVersion("example.com", "Thing", {"name": name}, lambda: root, "1")
+
+    versions = {f"v{n}": version(f"v{n}", part) for n, part in enumerate(parts, 1)}
+    for one in versions.values():
+        one.versions = versions
+    return [ResourceInfo("example.com", name, "Thing", "things", custom=one) for name, one in versions.items()]
+
+
+def config(info: ResourceInfo, metadata: Obj | None = None, **spec: Any) -> Obj:
+    return {
+        "apiVersion": info.api_version,
+        "kind": info.kind,
+        "metadata": {"name": "a", **(metadata or {})},
+        "spec": spec,
+    }
+
+
+@pytest.mark.parametrize("manager", ["first", "second"])
+@pytest.mark.parametrize(
+    ("metadata", "spec"),
+    [
+        ({"annotations": {}}, {}),
+        ({"annotations": None}, {}),
+        ({}, {"metrics": []}),
+        ({}, {"metrics": [{"type": "Resource", "resource": {"name": "memory", "target": {"averageValue": "1024Mi"}}}]}),
+    ],
+)
+def test_empty_and_respelled_values_are_applied_to_what_another_version_wrote(
+    manager: str, metadata: Obj, spec: Obj
+) -> None:
+    old, new = (require(f"autoscaling/{one}", "horizontalpodautoscalers") for one in ("v1", "v2"))
+    live = apply(old, None, config(old, maxReplicas=3, minReplicas=2), "first", False, T1)
+    wanted = config(new, metadata, maxReplicas=4, **spec)
+    done = apply(new, old.convert(live, new.api_version), wanted, manager, True, T2)
+    assert done["spec"]["maxReplicas"] == 4
+
+
+@pytest.mark.parametrize("manager", ["first", "second"])
+def test_a_webhook_for_conversions_gets_plain_objects(manager: str) -> None:
+    old, new = things(SET, SET)
+    seen: list[Obj] = []
+
+    def webhook(obj: Obj) -> Obj:
+        seen.append(orjson.loads(orjson.dumps(obj)))
+        return seen[-1]
+
+    conversions = dict.fromkeys((old.api_version, new.api_version), webhook)
+    new = replace(new, strategy=replace(new.strategy, conversions=conversions))
+    live = old.convert(apply(old, None, config(old, part=["a"]), "first", False, T1), new.api_version)
+    done = apply(new, live, config(new, {"labels": {}, "annotations": None}, part=["b"]), manager, False, T2)
+    assert done["spec"]["part"] == (["b"] if manager == "first" else ["a", "b"])
+    assert {name for one in seen for name in one["metadata"]} == {"name"}

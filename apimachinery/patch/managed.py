@@ -223,8 +223,9 @@ def compared(info: ResourceInfo, managers: Managers, before: Any, after: Any, ig
     """The differences in all versions in which managers have written the object."""
     equal = eq if info.custom is None else same  # other kinds have no field for both 1 and true
     found = granular.compare(before, after, root(info), equal).without(ignored)
-    versions = {one.api_version for one in managers.values()}.intersection(info.strategy.conversions)
-    for version in versions - {info.api_version}:
+    versions = {one.api_version for one in managers.values()} - {info.api_version}
+    # Without any conversion, the versions of a custom kind may still differ in what is atomic.
+    for version in versions if info.custom is not None else versions.intersection(info.strategy.conversions):
         old, new = (
             info.convert({"apiVersion": info.api_version, "kind": info.kind, **one}, version) for one in (before, after)
         )

@@ -9,6 +9,7 @@ import orjson
 import pytest
 
 from apimachinery import Obj
+from apimachinery.errors import StatusError
 from apimachinery.patch.apply import apply
 from apimachinery.resources import ResourceInfo
 from kinds.custom.version import CustomVersion
@@ -76,3 +77,16 @@ def test_a_webhook_for_conversions_gets_plain_objects(manager: str) -> None:
     done = apply(new, live, config(new, {"labels": {}, "annotations": None}, part=["b"]), manager, False, T2)
     assert done["spec"]["part"] == (["b"] if manager == "first" else ["a", "b"])
     assert {name for one in seen for name in one["metadata"]} == {"name"}
+
+
+@pytest.mark.parametrize("parts", [(SET, TEXTS), (TEXTS, SET)])
+def test_owners_are_judged_by_the_schema_of_their_own_version(parts: tuple[Obj, Obj]) -> None:
+    """The versions need no webhook, but only one of them has the items of a list separate."""
+    old, new = things(*parts)
+    live = old.convert(apply(old, None, config(old, part=["a"]), "first", False, T1), new.api_version)
+    if parts[0] is TEXTS:
+        with pytest.raises(StatusError) as caught:
+            apply(new, live, config(new, part=["b"]), "second", False, T2)
+        assert caught.value.message.endswith('conflict with "first": .spec.part')
+    done = apply(new, live, config(new, part=["b"]), "second", True, T2)
+    assert [one["manager"] for one in done["metadata"]["managedFields"]] == ["second"]

@@ -43,7 +43,7 @@ def owned(live: dict[str, Any], api_version: str, root: Field) -> Fields:
 
 
 def synced(result: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:
-    """The applied object; if it has the annotation, updates it to this configuration."""
+    """The applied object; if it has the annotation, updates it to this configuration, or drops it if too long."""
     if not _text(result):
         return result
     metadata = dict(config.get("metadata") or {})
@@ -53,7 +53,7 @@ def synced(result: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:
     else:
         metadata.pop("annotations", None)
     text = fields.to_json(config | {"metadata": metadata}, in_order=True) + "\n"
-    if len(text) > _MAX_BYTES:
-        return result
-    held = result["metadata"]
-    return result | {"metadata": held | {"annotations": held["annotations"] | {ANNOTATION: text}}}
+    notes = result["metadata"]["annotations"] | {ANNOTATION: text}
+    if sum(len(f"{key}{value}".encode()) for key, value in notes.items()) > _MAX_BYTES:
+        del notes[ANNOTATION]
+    return result | {"metadata": result["metadata"] | {"annotations": notes}}

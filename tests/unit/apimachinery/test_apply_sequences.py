@@ -11,6 +11,7 @@ import pytest
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.patch.apply import apply
+from apimachinery.patch.last_applied import ANNOTATION
 from apimachinery.resources import ResourceInfo
 from kinds.custom.version import CustomVersion
 from kinds.resources import require
@@ -90,3 +91,16 @@ def test_owners_are_judged_by_the_schema_of_their_own_version(parts: tuple[Obj, 
         assert caught.value.message.endswith('conflict with "first": .spec.part')
     done = apply(new, live, config(new, part=["b"]), "second", True, T2)
     assert [one["manager"] for one in done["metadata"]["managedFields"]] == ["second"]
+
+
+@pytest.mark.parametrize(("letter", "count", "note"), [("x", 300_000, 0), ("ä", 150_000, 0), ("x", 0, 140_000)])
+def test_the_last_configuration_goes_when_the_annotations_have_no_room_for_it(
+    letter: str, count: int, note: int
+) -> None:
+    """Users move to server-side apply when an object has outgrown the annotation."""
+    maps = require("v1", "configmaps")
+    head, notes = {"apiVersion": "v1", "kind": "ConfigMap"}, {"note": "x" * note} if note else {}
+    live = {**head, "metadata": {"name": "a", "annotations": {ANNOTATION: "{}"}}}
+    wanted = {**head, "metadata": {"name": "a", "annotations": notes}, "data": {"a": letter * count}}
+    done = apply(maps, live, wanted, "kubectl", False, T1)
+    assert done["metadata"].get("annotations", {}).keys() == notes.keys()

@@ -13,7 +13,7 @@ import orjson
 Node = dict[str, Any]
 Path = tuple[str, ...]
 SELF = "."
-_ELEMENT = re.compile(r"f:.+|[kv]:.+|i:-?[0-9]+", re.DOTALL)
+_ELEMENT = re.compile(r"\.|f:.*|[kv]:.+|i:-?[0-9]+", re.DOTALL)
 
 
 def field(name: str) -> str:
@@ -149,11 +149,15 @@ def paths(root: Node, above: Path = ()) -> Iterator[Path]:
             yield from paths(root[step], (*above, step))
 
 
-def check(root: Any) -> bool:
-    """Whether the value, which may come from a client, is a valid set of fields."""
-    if not isinstance(root, dict):
-        return False
-    return all((step == SELF or bool(_ELEMENT.fullmatch(step))) and check(node) for step, node in root.items())
+def parse(root: Any) -> Node:
+    """A client's set in our spelling: Go escapes `&`, `<` and `>`. Raises ValueError or TypeError if it is no set."""
+    if not isinstance(root, dict) or not all(map(_ELEMENT.fullmatch, root)):
+        raise ValueError("no set of fields")
+    return {_unescaped(step): parse(node) for step, node in root.items()}
+
+
+def _unescaped(step: str) -> str:
+    return step[:2] + orjson.dumps(orjson.loads(step[2:])).decode() if "\\u" in step and step[0] != "f" else step
 
 
 def text(path: Path) -> str:

@@ -119,8 +119,12 @@ def read(entries: Any, trusted: bool = False) -> Managers:
     for entry in entries or ():
         if not isinstance(entry, dict) or entry.get("operation") not in (UPDATE, APPLY):
             return {}
+        if entry.get("fieldsType") not in (None, "", "FieldsV1"):
+            return {}
         fields = entry.get("fieldsV1") or {}
-        if entry.get("fieldsType") not in (None, "", "FieldsV1") or not (trusted or fieldset.check(fields)):
+        try:
+            fields = fields if trusted else fieldset.parse(fields)
+        except (ValueError, TypeError):
             return {}
         operation, version = str(entry["operation"]), str(entry.get("apiVersion", ""))
         manager = Manager(

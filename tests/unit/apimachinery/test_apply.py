@@ -517,7 +517,8 @@ def test_sets_of_fields() -> None:
     assert [
         fieldset.text(path) for path in fieldset.paths({"f:l": {'k:{"a":1,"b":"c"}': {}, 'v:"d"': {}, "i:3": {}}})
     ] == [".l[3]", '.l[a=1,b="c"]', '.l[="d"]']
-    assert not fieldset.check({"x": {}})
+    with pytest.raises(ValueError, match="no set"):
+        fieldset.parse({"x": {}})
 
 
 def test_kubectl_moves_from_client_side_apply_without_conflicts() -> None:

@@ -10,6 +10,7 @@ import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from apimachinery.patch import managed
 from apimachinery.patch.apply import apply
 from apimachinery.patch.last_applied import ANNOTATION
 from apimachinery.resources import ResourceInfo
@@ -104,3 +105,22 @@ def test_the_last_configuration_goes_when_the_annotations_have_no_room_for_it(
     wanted = {**head, "metadata": {"name": "a", "annotations": notes}, "data": {"a": letter * count}}
     done = apply(maps, live, wanted, "kubectl", False, T1)
     assert done["metadata"].get("annotations", {}).keys() == notes.keys()
+
+
+@pytest.mark.parametrize(
+    ("part", "value", "step"),
+    [
+        (SET, ["a&b"], r'v:"a\u0026b"'),
+        ({"type": "object", "additionalProperties": {"type": "string"}}, {"": "a"}, "f:"),
+    ],
+)
+def test_fields_that_a_client_hands_to_an_applier_are_its_own(part: Obj, value: Any, step: str) -> None:
+    """As kubectl does when it moves to server-side apply. Go escapes `&`, `<` and `>` in keys and values."""
+    (info,) = things(part)
+    old = config(info, part=value)
+    managed.update(info, None, old, "kubectl-client-side-apply", T1)
+    entry = old["metadata"]["managedFields"][0] | {"manager": "kubectl", "operation": "Apply"}
+    live = config(info, {"managedFields": [entry | {"fieldsV1": {"f:spec": {"f:part": {step: {}}}}}]}, part=value)
+    managed.update(info, old, live, "kubectl", T1)
+    other = ["b"] if part is SET else {"b": "b"}
+    assert apply(info, live, config(info, part=other), "kubectl", False, T2)["spec"] == {"part": other}

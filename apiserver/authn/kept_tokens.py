@@ -124,7 +124,7 @@ class TokenWebhook:
             found = answer_of(status, wanted, self._own)
             self._known.put((token, wanted), found, self._seconds)
         if isinstance(found, TokenRefused):
-            raise found
+            raise TokenRefused(*found.reasons)  # the cached one would gather the frames of every request
         return found
 
 

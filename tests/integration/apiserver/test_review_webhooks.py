@@ -92,6 +92,21 @@ async def test_tokens(tmp_path: Path, server: HttpsServer) -> None:
     await client.close()
 
 
+async def test_a_remembered_refusal_keeps_nothing_of_the_requests_it_refused(
+    tmp_path: Path, server: HttpsServer
+) -> None:
+    """An exception that is raised again gathers the frames of every time."""
+    clock, depths = ManualClock(), set()
+    client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)
+    webhook = TokenWebhook(client, "v1", (), clock, 60.0)
+    for _ in range(3):
+        with pytest.raises(TokenRefused, match="never heard of it") as caught:
+            await webhook.authenticate_token("bad", ())
+        depths.add(len(caught.traceback))
+    await client.close()
+    assert len(depths) == 1
+
+
 async def test_rights(tmp_path: Path, server: HttpsServer) -> None:
     clock = ManualClock()
     client = ReviewClient(kubeconfig(tmp_path, server.url, server.authority), clock)

@@ -47,11 +47,8 @@ def synced(result: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:
     if not _text(result):
         return result
     metadata = dict(config.get("metadata") or {})
-    annotations = {key: value for key, value in (metadata.get("annotations") or {}).items() if key != ANNOTATION}
-    if annotations:
-        metadata["annotations"] = annotations
-    else:
-        metadata.pop("annotations", None)
+    if (sent := metadata.pop("annotations", None)) is not None:
+        metadata["annotations"] = {key: value for key, value in sent.items() if key != ANNOTATION}
     text = fields.to_json(config | {"metadata": metadata}, in_order=True) + "\n"
     notes = result["metadata"]["annotations"] | {ANNOTATION: text}
     if sum(len(f"{key}{value}".encode()) for key, value in notes.items()) > _MAX_BYTES:

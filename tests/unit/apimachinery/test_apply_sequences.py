@@ -124,3 +124,11 @@ def test_fields_that_a_client_hands_to_an_applier_are_its_own(part: Obj, value: 
     managed.update(info, old, live, "kubectl", T1)
     other = ["b"] if part is SET else {"b": "b"}
     assert apply(info, live, config(info, part=other), "kubectl", False, T2)["spec"] == {"part": other}
+
+
+@pytest.mark.parametrize(("sent", "noted"), [({}, {}), ({ANNOTATION: "{}"}, {}), (None, None)])
+def test_the_last_configuration_has_annotations_if_kubectl_sent_a_map_of_them(sent: Any, noted: Any) -> None:
+    (info,) = things(SET)
+    live = config(info, {"annotations": {ANNOTATION: "{}"}})
+    done = apply(info, live, config(info, {"annotations": sent}), "kubectl", False, T1)
+    assert orjson.loads(done["metadata"]["annotations"][ANNOTATION])["metadata"].get("annotations") == noted

@@ -80,9 +80,8 @@ def apply(
     entries = _metadata(config).get("managedFields")
     if entries is not None and _are_managers(info, entries):
         raise bad_request("metadata.managedFields must be nil")
-    metadata = config.get("metadata")
-    if metadata is not None and not isinstance(metadata, dict):
-        raise _failed(info, config, type_check.complaints({"metadata": metadata}, managed.root(info)))
+    if not isinstance(metadata := config.get("metadata"), dict | None):
+        raise _failed(info, config, type_check.complaints({"metadata": metadata}, root))
     wanted = _typed(info, config, root)
     # A client that sets a field to an empty value owns it, although the object does not contain the field.
     stated = granular.to_fields(config, root)
@@ -133,21 +132,18 @@ def _converting_kept(info: ResourceInfo) -> ResourceInfo:
 
 def _typed(info: ResourceInfo, config: dict[str, Any], root: Field) -> dict[str, Any]:
     """The configuration in canonical form. Unknown fields are an error here, not a warning."""
+    if wrong := type_check.complaints(config, root):
+        raise _failed(info, config, wrong)
     try:
         decoded = typed(info, config, partial=True)
     except DecodeError as error:
-        if wrong := type_check.complaints(config, root):
-            raise _failed(info, config, wrong) from None
         raise bad_request(  # the structure is right, but the kind cannot hold a value
             f"failed to convert new object ({_named(info, config)}) to proper version: unable to convert unstructured "
             f"object to {info.group}/{info.version}, Kind={info.kind}: {error}"
         ) from None
-    wrong = type_check.complaints(config, root)
-    if not wrong and decoded.unknown:
+    if decoded.unknown:
         name = decoded.unknown[0].partition(" field ")[2].strip('"')
-        wrong = f".{name}: field not declared in schema"
-    if wrong:
-        raise _failed(info, config, wrong)
+        raise _failed(info, config, f".{name}: field not declared in schema")
     return decoded.obj
 
 

@@ -126,13 +126,8 @@ def read(entries: Any, trusted: bool = False) -> Managers:
             fields = fields if trusted else fieldset.parse(fields)
         except (ValueError, TypeError):
             return {}
-        operation, version = str(entry["operation"]), str(entry.get("apiVersion", ""))
-        manager = Manager(
-            str(entry.get("manager", "")),
-            operation,
-            version if operation == UPDATE else "",
-            str(entry.get("subresource", "")),
-        )
+        name, operation, version = str(entry.get("manager", "")), entry["operation"], str(entry.get("apiVersion", ""))
+        manager = Manager(name, operation, version if operation == UPDATE else "", str(entry.get("subresource", "")))
         managers[manager] = Owned(fields, version, str(entry.get("time", "")))
     return managers
 

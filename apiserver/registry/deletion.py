@@ -85,7 +85,7 @@ def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> Deleti
     if metadata.get("deletionTimestamp"):
         pending, shortened = _shorten(metadata, options, now)
         if pending and not shortened:
-            return DeletionDecision(False, new if changed else None)
+            return DeletionDecision(False)  # the policy of the first request stays, too
         if shortened and (waiting or metadata["deletionGracePeriodSeconds"] > 0):
             return DeletionDecision(False, new)
         return DeletionDecision(not waiting, new if shortened or (waiting and changed) else None)

@@ -212,6 +212,16 @@ def test_any_number_is_a_grace_period(grace: int, end: str) -> None:
         assert decide(marked, 1000.0, grace=10).changed is not None
 
 
+@pytest.mark.parametrize("policy", ["Background", "Foreground"])
+def test_a_pod_keeps_the_policy_of_its_deletion_while_it_ends(policy: str) -> None:
+    orphaning = decide(pod(), policy="Orphan").changed
+    assert orphaning is not None
+    assert decide(orphaning, policy=policy) == deletion.DeletionDecision(False)
+    shortened = decide(orphaning, policy=policy, grace=10).changed
+    assert shortened is not None
+    assert "orphan" not in shortened["metadata"].get("finalizers", ())
+
+
 def test_finalizers_hold_objects() -> None:
     obj = {"metadata": {"name": "c", "finalizers": ["x/y"]}}
     marked = deletion.decide(CONFIG_MAPS, obj, deletion.Options(), 5.0)

@@ -49,7 +49,10 @@ def validate(obj: Obj) -> Errors:
     return [*template(spec, "daemonset", broken=None), *runs_for_ever(spec, "DaemonSet")]
 
 
-def _rolling_update(rolling: Obj, path: Path) -> Errors:
+def _strategy(strategy: Obj, place: Path) -> Errors:
+    if strategy.get("type") != "RollingUpdate":
+        return []
+    rolling, path = strategy.get("rollingUpdate") or {}, place.child("rollingUpdate")
     unavailable, surge = number(rolling.get("maxUnavailable")), number(rolling.get("maxSurge"))
     if unavailable and surge:
         return [invalid(path.child("maxSurge"), rolling["maxSurge"], "may not be set when maxUnavailable is non-zero")]
@@ -59,7 +62,7 @@ def _rolling_update(rolling: Obj, path: Path) -> Errors:
 DAEMON_SET = Kind(
     "apps/v1 daemonsets DaemonSet n all short=ds cat=all status:status",
     defaults=default,
-    rules=Rules(parts={"RollingUpdateDaemonSet": _rolling_update}, create=validate),
+    rules=Rules(parts={"DaemonSetUpdateStrategy": _strategy}, create=validate),
     advice=advice.template,
     columns=(
         NAME,

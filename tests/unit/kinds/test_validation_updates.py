@@ -1,0 +1,32 @@
+"""What updates may change depends on what the object has become."""
+
+from __future__ import annotations
+
+import pytest
+
+from apimachinery import Obj
+from kinds.resources import require
+from tests.unit.kinds.written import created, updated
+
+DAEMON_SET = require("apps/v1", "daemonsets")
+
+
+def daemon_set(strategy: Obj) -> Obj:
+    template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}
+    return {"spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template, "updateStrategy": strategy}}
+
+
+@pytest.mark.parametrize(
+    ("bounds", "field"),
+    [
+        ({"maxUnavailable": 0, "maxSurge": 0}, "maxUnavailable"),
+        ({"maxUnavailable": 1, "maxSurge": 1}, "maxSurge"),
+        ({"maxUnavailable": "200%", "maxSurge": 0}, "maxUnavailable"),
+        ({"maxUnavailable": 0, "maxSurge": "200%"}, "maxSurge"),
+    ],
+)
+def test_the_bounds_of_a_daemon_set_are_judged_only_while_it_rolls(bounds: Obj, field: str) -> None:
+    resting = daemon_set({"type": "OnDelete", "rollingUpdate": bounds})
+    assert created(DAEMON_SET, resting) == []
+    (complaint,) = updated(DAEMON_SET, resting, {"spec": {"updateStrategy": {"type": "RollingUpdate"}}})
+    assert complaint.startswith(f"spec.updateStrategy.rollingUpdate.{field}: ")

@@ -9,7 +9,6 @@ from apimachinery.fields import SPEC, Errors, FieldError, Path, forbidden, inval
 from kinds.parts.fields import differences, same, take
 from kinds.parts.metadata import object_meta
 from kinds.podspec import containers, placement, resources
-from kinds.podspec.resources import is_sidecar
 from kinds.podspec.security import APP_ARMOR_PREFIX
 from kinds.podspec.validation import MIRROR, bearer_of, matching_profiles, pod_annotations, pod_spec
 
@@ -252,17 +251,14 @@ def _order(spec: Obj, before: Obj) -> Errors:
 def _only_cpu_and_memory(munged: Obj, before: Obj) -> Errors:
     for field in ("containers", "initContainers"):
         for index, (container, known) in enumerate(zip(munged.get(field) or (), before.get(field) or (), strict=True)):
-            changed = not same(container, known)
             container["resources"] = _old_cpu_and_memory(container.get("resources") or {}, known.get("resources") or {})
             if same(container, known):
                 continue
             if field == "containers":
                 yield forbidden(SPEC, "only cpu and memory resources are mutable")
-            elif is_sidecar(container):
+            else:
                 place = SPEC.child(field).index(index)
                 yield forbidden(place, "only cpu and memory resources for init or sidecar containers are mutable")
-            elif changed:
-                yield forbidden(SPEC, "resources for non-sidecar init containers are immutable")
 
 
 def _old_cpu_and_memory(new: Obj, known: Obj) -> Obj:

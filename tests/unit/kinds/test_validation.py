@@ -361,6 +361,16 @@ def test_resize_changes_amounts_only() -> None:
     ]
 
 
+def test_a_refused_resize_names_the_init_container_and_what_may_change() -> None:
+    def starting(**requests: str) -> Obj:
+        return pod(initContainers=[{"name": "i", "image": "i", "resources": {"requests": requests}}])
+
+    assert resized(starting(cpu="1"), starting(cpu="2")) == []
+    assert resized(starting(cpu="1"), starting(cpu="1", **{"ephemeral-storage": "1Gi"})) == [
+        "spec.initContainers[0]: Forbidden: only cpu and memory resources for init or sidecar containers are mutable"
+    ]
+
+
 def service(**spec: Any) -> Obj:
     return {"spec": {"ports": [{"port": 80}], **spec}}
 

@@ -1,6 +1,6 @@
 """Text: search, cut, replace, join, and patterns."""
 
-from itertools import islice
+from itertools import groupby, islice
 from typing import Any
 
 from apimachinery.cel.errors import CelError, CostExceeded
@@ -108,8 +108,9 @@ def _find(text: str, pattern: str) -> str:
 
 
 def _find_all(text: str, pattern: str, most: int = -1) -> list[str]:
-    matches = _pattern(pattern).finditer(text)
-    return [str(match.group(0)) for match in (matches if most < 0 else islice(matches, most))]
+    """As in Go, an empty match does not count where the one before it has ended."""
+    by_end = groupby(_pattern(pattern).finditer(text), lambda match: match.end())
+    return [str(next(matches).group(0)) for _, matches in islice(by_end, most if most >= 0 else None)]
 
 
 for _signature, _identity, _cost, _run in (

@@ -37,6 +37,8 @@ def value(text: str) -> Any:
         "'%e'.format([3.14]) == '3.140000×10⁰⁰' && '%.2f %s %s'.format([1.234, [1, 'a'], {'k': true}]) == '1.23 [1, \"a\"] {\"k\":true}'",
         "'%s'.format([duration('1h')]) == '3600s' && '%s'.format([null]) == 'null'",
         "'abc 123'.find('[0-9]+') == '123' && 'abc'.find('[0-9]+') == ''",
+        "'baaac'.findAll('a*') == ['', 'aaa', ''] && 'a1'.findAll('[0-9]*', 3) == ['', '1']",
+        "'ab'.findAll('$') == [''] && 'äö'.findAll('') == ['', '', ''] && 'ab'.findAll('a', 0) == []",
         "'1 22 333'.findAll('[0-9]+') == ['1', '22', '333'] && '1 22 333'.findAll('[0-9]+', 1) == ['1']",
         # lists
         "[1, 2, 3].sum() == 6 && [1.5, 2.5].sum() == 4.0 && [duration('1s'), duration('2s')].sum() == duration('3s')",

@@ -1,7 +1,7 @@
 """Timestamps and durations, in nanoseconds as Go counts them."""
 
 import re
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from typing import ClassVar
 
@@ -15,6 +15,8 @@ from component_base.durations import SECOND
 
 _FIRST, _LAST = -62_135_596_800 * SECOND, 253_402_300_799 * SECOND + SECOND - 1
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
+#: The calendar repeats after this many seconds.
+_400_YEARS = 146_097 * 86_400
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -40,22 +42,24 @@ class Timestamp(Opaque):
 
     cel_type: ClassVar[Type] = types.TIMESTAMP
     nanoseconds: int
+    #: Minutes east of UTC, as it was written. Only its text shows them.
+    east: int = field(default=0, compare=False)
 
     def is_zero(self) -> bool:
         return self.nanoseconds == _FIRST
 
     def __str__(self) -> str:
         seconds, rest = divmod(self.nanoseconds, SECOND)
+        cycles, seconds = divmod(seconds + self.east * 60, _400_YEARS)  # Python has no years 0 and 10000
         moment = _EPOCH + timedelta(seconds=seconds)
         fraction = f".{rest:09d}".rstrip("0") if rest else ""
-        return f"{moment.year:04d}{moment:-%m-%dT%H:%M:%S}{fraction}Z"
+        zone = "{}{:02d}:{:02d}".format("-" if self.east < 0 else "+", *divmod(abs(self.east), 60))
+        return f"{moment.year + 400 * cycles:04d}{moment:-%m-%dT%H:%M:%S}{fraction}{zone if self.east else 'Z'}"
 
     def at(self, zone: str = "UTC") -> datetime:
         """The calendar date and time; fractions of a microsecond are cut off."""
-        seconds, rest = divmod(self.nanoseconds, SECOND)
-        moment = _EPOCH + timedelta(seconds=seconds, microseconds=rest // 1000)
         try:
-            return moment.astimezone(_zone(zone))
+            return (_EPOCH + timedelta(microseconds=self.nanoseconds // 1000)).astimezone(_zone(zone))
         except OverflowError:
             raise CelError("timestamp overflow") from None
 
@@ -66,10 +70,10 @@ def duration(nanoseconds: int) -> Duration:
     return Duration(nanoseconds)
 
 
-def timestamp(nanoseconds: int) -> Timestamp:
+def timestamp(nanoseconds: int, east: int = 0) -> Timestamp:
     if not _FIRST <= nanoseconds <= _LAST:
         raise CelError("timestamp overflow")
-    return Timestamp(nanoseconds)
+    return Timestamp(nanoseconds, east)
 
 
 def parse_duration(text: str) -> Duration | None:
@@ -84,9 +88,10 @@ def parse_timestamp(text: str) -> Timestamp | None:
     """RFC 3339; None for anything else."""
     try:
         total = timestamps.nanoseconds(text)
-    except ValueError:
+        local = total if text[-1] in "Zz" else timestamps.nanoseconds(f"{text[:-6]}Z")
+        return timestamp(total, (local - total) // (60 * SECOND))
+    except (ValueError, CelError):
         return None
-    return Timestamp(total) if _FIRST <= total <= _LAST else None
 
 
 def _zone(name: str) -> tzinfo:

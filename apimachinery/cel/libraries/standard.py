@@ -112,7 +112,7 @@ def _sums() -> None:
     STANDARD.function(f"{add}(list<A>, list<A>) -> list<A>", "add_list")(_join_lists)
 
     def moved(one: Timestamp, other: Duration) -> Timestamp:
-        return timestamp(one.nanoseconds + other.nanoseconds)
+        return timestamp(one.nanoseconds + other.nanoseconds, one.east)
 
     STANDARD.function(f"{add}(duration, duration) -> duration", "add_duration_duration")(
         lambda one, other: duration(one.nanoseconds + other.nanoseconds)
@@ -125,7 +125,7 @@ def _sums() -> None:
         lambda one, other: duration(one.nanoseconds - other.nanoseconds)
     )
     STANDARD.function(f"{subtract}(timestamp, duration) -> timestamp", "subtract_timestamp_duration")(
-        lambda one, other: timestamp(one.nanoseconds - other.nanoseconds)
+        lambda one, other: timestamp(one.nanoseconds - other.nanoseconds, one.east)
     )
     STANDARD.function(f"{subtract}(timestamp, timestamp) -> duration", "subtract_timestamp_timestamp")(
         lambda one, other: duration(one.nanoseconds - other.nanoseconds)

@@ -5,6 +5,7 @@ A quantity is a whole number of nano units. Finer amounts are rounded up, so tha
 
 from __future__ import annotations
 
+import math
 import re
 from functools import lru_cache, total_ordering
 
@@ -156,14 +157,14 @@ def _suffix(suffix: str) -> tuple[int, int, str]:
     raise ValueError(_WRONG_SUFFIX)
 
 
-def _is_canonical(whole: str, fraction: str, base: int, exponent: int) -> bool:
-    """Whether the text can be kept as written; others are stored in canonical form."""
+def scale_of(text: str) -> float:
+    """The power of ten in which upstream counts this quantity; -inf if it does not count it in 64 bits."""
+    _, whole, fraction, suffix = _split(text)
+    base, exponent, _ = _suffix(suffix)
     if base == 2:
-        precision = 15 - len(whole) - exponent * 3 // 10 - 1
-        return not fraction and precision >= 0 and int(whole) & 7 != 0
-    shifted = whole + fraction
+        return 0 if not fraction and len(whole) + exponent * 3 // 10 <= 14 else -math.inf
     scale = exponent - len(fraction)
-    return len(shifted) <= 18 and scale >= -9 and scale % 3 == 0 and not shifted.endswith("000") and shifted[0] != "0"
+    return scale if len(whole + fraction) <= 18 and scale >= -9 else -math.inf
 
 
 def _split(text: str) -> tuple[str, str, str, str]:
@@ -192,7 +193,8 @@ def _parse(text: str) -> Quantity:
         nano = min(nano, _MAX_BINARY)
         if nano < _NANO:
             notation = DECIMAL_SI
-    kept = text if _is_canonical(whole, fraction, base, exponent) else ""
+    is_short = digits & 7 != 0 if base == 2 else whole != "0" and digits % 1000 != 0
+    kept = text if is_short and scale_of(text) % 3 == 0 else ""  # others are stored in canonical form
     return Quantity(-nano if sign == "-" else nano, notation, kept)
 
 

@@ -9,10 +9,9 @@ from apimachinery import Obj
 from apimachinery.cel import types
 from apimachinery.cel.environment import Budget, Environment, Program
 from apimachinery.cel.errors import CelCompileError, CelError
-from apimachinery.cel.libraries.quantities import QUANTITY_TYPE, Quantity, parse_semver
+from apimachinery.cel.libraries.quantities import QUANTITY_TYPE, parse_quantity, parse_semver
 from apimachinery.cel.types import FieldType, ObjectTypes
 from apimachinery.cel.values import Typed
-from apimachinery.quantity import Quantity as Amount
 
 #: What it costs to compile one character, in the measure of evaluations.
 COMPILING_COST = 25
@@ -68,7 +67,7 @@ def selects(
         "driver": driver,
         "allowMultipleAllocations": allows_several,
         "attributes": _by_domain(driver, attributes, _attribute),
-        "capacity": _by_domain(driver, capacity, lambda given: Quantity(Amount.parse(str(given["value"])))),
+        "capacity": _by_domain(driver, capacity, lambda given: parse_quantity(str(given["value"]))),
     }
     return _programs.get(text, budget).run({"device": Typed("kubernetes.DRADevice", device)}, budget) is True
 

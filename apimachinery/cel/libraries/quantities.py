@@ -1,9 +1,11 @@
 """Resource quantities and semantic versions."""
 
+import math
 import operator
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, ClassVar
 
 from apimachinery.cel import types
@@ -15,6 +17,7 @@ from apimachinery.cel.values import Opaque
 from apimachinery.fields import quote
 from apimachinery.integers import fits_int64
 from apimachinery.quantity import Quantity as Amount
+from apimachinery.quantity import scale_of
 
 QUANTITY_TYPE, SEMVER_TYPE = types.struct("kubernetes.Quantity"), types.struct("kubernetes.Semver")
 QUANTITIES = Library({"Quantity": QUANTITY_TYPE, "Semver": SEMVER_TYPE})
@@ -26,9 +29,11 @@ class Quantity(Opaque):
 
     cel_type: ClassVar[Type] = QUANTITY_TYPE
     amount: Amount
+    #: See `scale_of`. Upstream takes nothing for an integer that it counts in fractions, not even `1000m`.
+    scale: float = field(default=0, compare=False)
 
     def is_integer(self) -> bool:
-        return self.amount.is_whole and fits_int64(self.amount.value())
+        return self.scale >= 0 and fits_int64(self.amount.value())
 
     def as_integer(self) -> int:
         if not self.is_integer():
@@ -36,17 +41,17 @@ class Quantity(Opaque):
         return self.amount.value()
 
 
-def _quantity(text: str) -> Quantity:
+def parse_quantity(text: str) -> Quantity:
     try:
-        return Quantity(Amount.parse(text))
+        return Quantity(Amount.parse(text), scale_of(text))
     except ValueError as error:
         raise CelError(str(error)) from None
 
 
 def _quantities() -> None:
     lib = QUANTITIES
-    lib.function("quantity(string) -> Quantity", "string_to_quantity", by_first)(_quantity)
-    lib.function("isQuantity(string) -> bool", "is_quantity_string", by_first)(lambda text: can(_quantity, text))
+    lib.function("quantity(string) -> Quantity", "string_to_quantity", by_first)(parse_quantity)
+    lib.function("isQuantity(string) -> bool", "is_quantity_string", by_first)(lambda text: can(parse_quantity, text))
     # Upstream declares this one as a function by mistake, so expressions must call it like one.
     lib.function("sign(Quantity) -> int", "quantity_sign")(lambda one: one.amount.sign)
     _comparisons("Quantity", lambda one, other: compare(one.amount, other.amount))
@@ -54,12 +59,15 @@ def _quantities() -> None:
     lib.method("asInteger(Quantity) -> int", "quantity_get_int")(Quantity.as_integer)
     lib.method("isInteger(Quantity) -> bool", "quantity_is_integer")(Quantity.is_integer)
     for name, run in (("add", operator.add), ("sub", operator.sub)):
-        lib.method(f"{name}(Quantity, Quantity) -> Quantity", f"quantity_{name}")(
-            lambda one, other, run=run: Quantity(run(one.amount, other.amount))
-        )
-        lib.method(f"{name}(Quantity, int) -> Quantity", f"quantity_{name}_int")(
-            lambda one, other, run=run: Quantity(run(one.amount, Amount.of(other)))
-        )
+        lib.method(f"{name}(Quantity, Quantity) -> Quantity", f"quantity_{name}")(partial(_sum, run))
+        lib.method(f"{name}(Quantity, int) -> Quantity", f"quantity_{name}_int")(partial(_sum, run))
+
+
+def _sum(run: Callable[[Amount, Amount], Amount], one: Quantity, given: Quantity | int) -> Quantity:
+    """It has the finer scale of the two; that of a zero does not count."""
+    other = given if isinstance(given, Quantity) else Quantity(Amount.of(given))
+    scales = (each.scale for each in (one, other) if each.amount or each.scale == -math.inf)
+    return Quantity(run(one.amount, other.amount), min(scales, default=one.scale))
 
 
 def _comparisons(kind: str, order: Callable[[Any, Any], int]) -> None:

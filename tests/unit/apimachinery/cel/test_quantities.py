@@ -15,11 +15,12 @@ def result(text: str) -> Any:
 
 
 # fmt: off
-#: Text, and the amount as a whole number of 64 bits, or None.
+#: Text, and what `asInteger` makes of it, or None. As upstream, the way in which it is written counts.
 QUANTITIES = [
-    ("0", 0), ("00", 0), ("-0", 0), ("1", 1), ("1.0", 1), ("1.", 1), (".5", None), ("1000m", 1), ("1500m", None),
-    ("1n", None), ("1.5k", 1500), ("1E", 10**18), ("10E", None), ("1.5Ki", 1536), ("100Ti", 100 << 40), ("-1Ki", -1024),
-    ("1e3", 1000), ("1e-3", None), ("9223372036854775807", (1 << 63) - 1), ("9223372036854775808", None), ("Mi", 0),
+    ("0", 0), ("00", 0), ("-0", 0), ("1", 1), ("1.0", None), ("1.", 1), (".5", None), ("1000m", None), ("1500m", None),
+    ("1n", None), ("1.5k", 1500), ("1E", 10**18), ("10E", None), ("1.5Ki", None), ("100Ti", None), ("-1Ki", -1024),
+    ("1e3", 1000), ("1e-3", None), ("9223372036854775807", None), ("9223372036854775808", None), ("Mi", 0),
+    ("0m", None), ("1.5000k", None), ("99Ti", 99 << 40), ("999999999999999999", 10**18 - 1),
 ]
 NONE = [
     "1e", "1K", "1ki", "x", "1Mi5", "1.2.3", "1e3k", "1,5", "--1", "1e+", "1i", "1Mb", "1E5Ki", "0x1", "1_0", "١", "",
@@ -49,7 +50,12 @@ def test_what_is_no_quantity() -> None:
         ("quantity('0.1').isLessThan(quantity('100m'))", False),
         ("quantity('-1').isGreaterThan(quantity('1n'))", False),
         ("sign(quantity('-1'))", -1),
-        ("quantity('1.5').add(quantity('1.5')).asInteger()", 3),
+        ("quantity('1.5').add(quantity('1.5')) == quantity('3')", True),
+        ("quantity('1.5').add(quantity('1.5')).isInteger()", False),
+        ("quantity('1.5').sub(quantity('1.5')).add(1).asInteger()", 1),
+        ("quantity('1').add(quantity('0m')).asInteger()", 1),
+        ("quantity('1').add(quantity('0Pi')).isInteger()", False),
+        ("quantity('0').add(9223372036854775807).asInteger()", (1 << 63) - 1),
         ("quantity('1.5').asApproximateFloat()", 1.5),
         ("quantity('1k').add(quantity('20')).asInteger()", 1020),
         ("quantity('9223372036854775807').add(1).isInteger()", False),

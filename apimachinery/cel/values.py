@@ -75,6 +75,18 @@ class Typed(dict[str, Any]):
         self.name = name
 
 
+class Nullable(dict[str, Any]):
+    """An object whose fields may be null. These read as absent, but count for its size, and so in comparisons."""
+
+    __slots__ = ()
+
+    def get(self, key: str, default: Any = None) -> Any:
+        return default if (found := super().get(key)) is None else found
+
+    def __contains__(self, key: Any) -> bool:
+        return self.get(key) is not None
+
+
 class KeyedList(list[Any]):
     """A list whose schema says that it is a set (no `keys`) or a map: comparisons ignore the order."""
 
@@ -136,7 +148,7 @@ def equal(one: Any, other: Any) -> bool:
     if isinstance(one, Mapping):
         if not isinstance(other, Mapping) or len(one) != len(other):
             return False
-        return all(key in other and equal(value, other[key]) for key, value in one.items())
+        return all(equal(one.get(key, MISSING), other.get(key, MISSING)) for key in {*one, *other})
     if isinstance(one, Optional):
         if not isinstance(other, Optional) or one.present != other.present:
             return False

@@ -13,7 +13,7 @@ from apimachinery.cel import types
 from apimachinery.cel.moments import Duration, parse_timestamp
 from apimachinery.cel.parser import RESERVED
 from apimachinery.cel.types import CelKind, FieldType, ObjectTypes, Type
-from apimachinery.cel.values import KeyedList
+from apimachinery.cel.values import KeyedList, Nullable
 from apimachinery.formats import nanoseconds
 from kinds.custom.schema import Schema
 
@@ -200,7 +200,7 @@ def converter(schema: Schema) -> Convert | None:
         if not isinstance(value, dict):
             return value
         # To rules, a field that is null is absent; in a map, the key is there.
-        found = {name: one for name, one in value.items() if one is not None} if hides_nulls else dict(value)
+        found = Nullable(value) if hides_nulls else dict(value)
         for name, one in found.items():
             change = fields.get(name, rest)
             if change is not None and one is not None:

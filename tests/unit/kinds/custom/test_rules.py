@@ -246,6 +246,17 @@ def test_a_field_that_is_null_is_absent_and_a_key_of_a_map_is_not() -> None:
     assert complaints(schema, {"a": None, "map": {"k": None}}) == []
 
 
+def test_an_object_with_a_null_differs_from_one_without_the_field() -> None:
+    text = {**STRING, "nullable": True}
+    schema = node("object", "self == oldSelf", properties={"a": text, "b": text})
+    assert complaints(schema, {"a": None}, {"a": None}) == []
+    assert complaints(schema, {"a": None}, {"b": None}) == []
+    assert complaints(node("object", "!('a' in dyn(self))", properties={"a": text}), {"a": None}) == []
+    for other in ({}, {"a": "x"}, {"b": "x"}):
+        assert complaints(schema, {"a": None}, other)
+        assert complaints(schema, other, {"a": None})
+
+
 def test_names_are_as_long_as_names_can_be() -> None:
     def cost(**named: Obj) -> int:
         schema = node("object", "self.metadata.name.contains('x')", properties=named)

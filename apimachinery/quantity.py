@@ -75,10 +75,6 @@ class Quantity:
         return self._nano / _NANO
 
     @property
-    def is_whole(self) -> bool:
-        return self._nano % _NANO == 0
-
-    @property
     def sign(self) -> int:
         return (self._nano > 0) - (self._nano < 0)
 
@@ -118,7 +114,7 @@ class Quantity:
     def _canonical(self) -> str:
         if self._nano == 0:
             return "0"
-        if self.format == BINARY_SI and abs(self._nano) >= 1024 * _NANO and self.is_whole:
+        if self.format == BINARY_SI and abs(self._nano) >= 1024 * _NANO and self._nano % _NANO == 0:
             value, exponent = self._nano // _NANO, 0
             while value % 1024 == 0 and exponent < 60:
                 value, exponent = value // 1024, exponent + 10

@@ -19,16 +19,13 @@ _ZONE_PART = re.compile(r"(?!-|\.\.?$)[A-Za-z._0-9+-]{1,14}", re.ASCII)
 
 def validate(obj: Obj) -> Errors:
     name = (obj.get("metadata") or {}).get("name") or ""
-    yield from _cron_spec(obj.get("spec") or {}, None)
+    yield from validate_spec(obj, None)
     if len(name) > 52:
         yield invalid(NAME, name, "must be no more than 52 characters")
 
 
-def validate_update(new: Obj, old: Obj) -> Errors:
-    return _cron_spec(new.get("spec") or {}, old.get("spec") or {})
-
-
-def _cron_spec(spec: Obj, before: Obj | None) -> Errors:
+def validate_spec(obj: Obj, old: Obj | None) -> Errors:
+    spec, before = obj["spec"], None if old is None else old["spec"]
     yield from _schedule(spec, before)
     if before is None or before.get("timeZone") != spec.get("timeZone"):
         yield from _time_zone(spec.get("timeZone"), SPEC.child("timeZone"))
@@ -82,7 +79,7 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
 CRON_JOB = Kind(
     "batch/v1 cronjobs CronJob n all short=cj cat=all status:status",
     defaults=lambda obj: defaults.template(obj["spec"]["jobTemplate"]["spec"]),
-    rules=Rules(create=validate, update=validate_update, create_on_update=False, core_finalizers_in_status=False),
+    rules=Rules(create=validate, update=validate_spec, create_on_update=False, core_finalizers_in_status=False),
     advice=warnings,
     columns=(
         cells.NAME,

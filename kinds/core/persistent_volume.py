@@ -73,11 +73,6 @@ def validate(obj: Obj) -> Errors:
         yield required(SPEC.child("volumeAttributesClassName"), "an empty string is disallowed")
 
 
-def inline(spec: Obj, path: Path) -> Errors:
-    """A spec that is part of a VolumeAttachment, without a PersistentVolume."""
-    return [*_inline(spec, path), *_fields({**spec, "nodeAffinity": None}, path)]
-
-
 def _specification(spec: Obj, path: Path) -> Errors:
     yield from access_modes(spec.get("accessModes") or [], path.child("accessModes"))
     yield from _source(spec, path)
@@ -89,7 +84,8 @@ def _specification(spec: Obj, path: Path) -> Errors:
 _IN_LINE = "in the context of inline volumes"
 
 
-def _inline(spec: Obj, path: Path) -> Errors:
+def inline(spec: Obj, path: Path) -> Errors:
+    """A spec that is part of a VolumeAttachment, without a PersistentVolume."""
     yield from [
         forbidden(path.child(field), f"may not be specified {_IN_LINE}")
         for field in ("claimRef", "capacity", "nodeAffinity", "storageClassName")
@@ -101,6 +97,7 @@ def _inline(spec: Obj, path: Path) -> Errors:
         yield forbidden(path.child("persistentVolumeReclaimPolicy"), f"may only be Retain {_IN_LINE}")
     if (spec.get("volumeMode") or "Filesystem") != "Filesystem":
         yield forbidden(path.child("volumeMode"), f"may not specify volumeMode other than Filesystem {_IN_LINE}")
+    yield from _fields({**spec, "nodeAffinity": None}, path)
 
 
 def _source(spec: Obj, path: Path) -> Errors:

@@ -1,7 +1,5 @@
 """ReplicationControllers and PodTemplates: what the server fills in, refuses, warns of and shows in tables."""
 
-from collections.abc import Mapping
-
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required
 from apimachinery.kind import Kind, Rules
@@ -9,7 +7,6 @@ from apimachinery.selectable import in_status
 from kinds.parts import cells
 from kinds.parts.cells import AGE, NAME
 from kinds.podspec import advice, defaults
-from kinds.podspec.advice import template
 from kinds.podspec.validation import pod_template
 from kinds.podspec.workloads import TEMPLATE, runs_for_ever
 
@@ -29,8 +26,7 @@ def controller_default(obj: Obj) -> None:
 
 def controller_validate(obj: Obj) -> Errors:
     spec = obj.get("spec") or {}
-    wanted: Mapping[str, str] = spec.get("selector") or {}
-    pod = spec.get("template")
+    wanted, pod = spec.get("selector") or {}, spec.get("template")
     if pod is None:
         yield required(TEMPLATE)
         return
@@ -67,7 +63,7 @@ POD_TEMPLATE = Kind(
     "v1 podtemplates PodTemplate n all",
     defaults=defaults.template,
     rules=Rules(create=lambda obj: pod_template(obj.get("template") or {}, Path("template"))),
-    advice=lambda obj, old: template({**obj, "spec": obj}, old, Path("template")),
+    advice=lambda obj, old: advice.template({**obj, "spec": obj}, old, Path("template")),
     columns=(
         NAME,
         "Containers|string||0|Names of the containers in the template.|template.spec.containers.name",

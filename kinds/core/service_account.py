@@ -15,9 +15,8 @@ def clean_secret_references(account: Obj) -> None:
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    if _MOUNTABLE not in (obj["metadata"].get("annotations") or ()):
-        return []
-    if old is not None and _MOUNTABLE in (old["metadata"].get("annotations") or ()):
+    now, before = ((one or {}).get("metadata", {}).get("annotations") or () for one in (obj, old))
+    if _MOUNTABLE not in now or _MOUNTABLE in before:
         return []
     detail = "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets"
     return [f"metadata.annotations[{_MOUNTABLE}]: {detail}"]

@@ -10,11 +10,7 @@ from kinds.parts.metadata import IMMUTABLE
 
 
 def validate(obj: Obj) -> Errors:
-    return _ranges((obj.get("spec") or {}).get("cidrs") or [])
-
-
-def _ranges(listed: list[str]) -> Errors:
-    place = SPEC.child("cidrs")
+    listed, place = (obj.get("spec") or {}).get("cidrs") or [], SPEC.child("cidrs")
     if not listed:
         yield required(place, "at least one CIDR required")
         return
@@ -33,13 +29,11 @@ def _ranges(listed: list[str]) -> Errors:
 def validate_update(new: Obj, old: Obj) -> Errors:
     mine, theirs = (new.get("spec") or {}).get("cidrs") or [], (old.get("spec") or {}).get("cidrs") or []
     place = SPEC.child("cidrs")
-    if len(mine) == len(theirs):
-        changed = [index for index, text in enumerate(theirs) if text != mine[index]]
-        return [invalid(place.index(index), mine[index], IMMUTABLE) for index in changed]
-    if len(theirs) == 1 and len(mine) == 2:
-        found = [] if mine[0] == theirs[0] else [invalid(place.index(0), mine[0], IMMUTABLE)]
-        return [*found, *_ranges(mine)]
-    return [invalid(place, mine, IMMUTABLE)]
+    is_widened = len(theirs) == 1 and len(mine) == 2
+    if len(mine) != len(theirs) and not is_widened:
+        return [invalid(place, mine, IMMUTABLE)]
+    found = [invalid(place.index(at), mine[at], IMMUTABLE) for at, text in enumerate(theirs) if text != mine[at]]
+    return [*found, *validate(new)] if is_widened else found
 
 
 SERVICE_CIDR = Kind(

@@ -42,10 +42,6 @@ def may_overcommit(name: str) -> bool:
     return is_native(name) and not is_huge_page(name)
 
 
-def is_integer(name: str) -> bool:
-    return name in INTEGERS or is_extended(name)
-
-
 def resource_name(name: str, path: Path) -> Errors:
     found = [invalid(path, name, text) for text in names.qualified_name(name)]
     if not found and "/" not in name and name not in STANDARD and not _quota_huge(name):
@@ -83,7 +79,7 @@ def quota_resource_name(name: str, path: Path) -> Errors:
 def amount(name: str, text: Any, path: Path) -> Errors:
     """An amount must not be negative, and must be an integer if the resource is countable."""
     yield from non_negative_amount(text, path)
-    if is_integer(name) and not Quantity.parse(text).looks_whole:
+    if (name in INTEGERS or is_extended(name)) and not Quantity.parse(text).looks_whole:
         yield invalid(path, text, "must be an integer")
 
 

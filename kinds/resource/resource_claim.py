@@ -97,8 +97,7 @@ def validate_status(new: Obj, old: Obj) -> Errors:
     users, allocation = status.get("reservedFor") or [], status.get("allocation")
     for where, one in STATUS.each(status, "devices"):
         if _key(one) not in _allocated(new):
-            text, place = "/".join(filter(None, _key(one))), where
-            yield invalid(place, text, "must be an allocated device in the claim")
+            yield invalid(where, "/".join(filter(None, _key(one))), "must be an allocated device in the claim")
     if users and allocation is None:
         yield forbidden(STATUS.child("reservedFor"), "may not be specified when `allocated` is not set")
     elif new["metadata"].get("deletionTimestamp") and any(u not in (before.get("reservedFor") or ()) for u in users):

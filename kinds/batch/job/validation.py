@@ -69,12 +69,6 @@ def _whole_spec(spec: Obj) -> Errors:
 
 def job_spec(spec: Obj, path: Path) -> Errors:
     """The rules for a Job's spec, also in a CronJob's template."""
-    yield from _policies(spec, path)
-    yield from pod_template(spec.get("template") or {}, path.child("template"))
-    yield from _restart_policy(spec, path.child("template", "spec", "restartPolicy"))
-
-
-def _policies(spec: Obj, path: Path) -> Errors:
     failure, success = spec.get("podFailurePolicy"), spec.get("successPolicy")
     if failure is not None:
         yield from _failure_policy(spec, failure, path.child("podFailurePolicy", "rules"))
@@ -84,6 +78,8 @@ def _policies(spec: Obj, path: Path) -> Errors:
     known = ("Failed",) if failure is not None else ("Failed", "TerminatingOrFailed")
     if replacement is not None and replacement not in known:
         yield not_supported(path.child("podReplacementPolicy"), replacement, known)
+    yield from pod_template(spec.get("template") or {}, path.child("template"))
+    yield from _restart_policy(spec, path.child("template", "spec", "restartPolicy"))
 
 
 def _failure_policy(spec: Obj, policy: Obj, path: Path) -> Errors:

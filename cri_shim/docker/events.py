@@ -3,6 +3,7 @@
 import asyncio
 import json
 import logging
+import signal
 from typing import Any
 
 from component_base import tasks
@@ -85,6 +86,8 @@ class DockerEvents:
         running = self._core.store.running(record.id)
         if record.finished_at:
             running.exited.set()
+            if not record.started_at:  # Docker may have gone away while it started the process
+                await self._containers.signal(record.id, signal.SIGKILL)
             return
         if running.lock.locked():
             # A request of this process is starting or stopping it right now.

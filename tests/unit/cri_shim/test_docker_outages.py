@@ -1,0 +1,63 @@
+"""What the shim does about its containers when Docker was away."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from component_base.rpc import Code, RpcError
+from cri_shim.cgroups import CgroupReader
+from cri_shim.containers.containers import Containers
+from cri_shim.core import Core, Store
+from cri_shim.docker.containers import DockerContainers
+from cri_shim.docker.docker_records import DockerRecords
+from cri_shim.docker.events import DockerEvents
+from cri_shim.oci.oci_resources import HostTraits
+from cri_shim.records import ContainerRecord
+from cri_shim.settings import ShimSettings
+
+TIME = "2026-01-02T03:04:05Z"
+
+
+class Engine:
+    """A Docker with one silent container. It goes away while it starts it, and the container goes on."""
+
+    def __init__(self) -> None:
+        self.is_away = False
+        self.state = dict(Running=False, StartedAt=TIME, FinishedAt=TIME, Pid=7, ExitCode=4, OOMKilled=False)
+
+    async def call(self, _method: str, path: str, *_: object) -> dict[str, Any]:
+        if path.endswith("/start"):
+            self.state["Running"] = self.is_away = True
+        if self.is_away:
+            raise RpcError(Code.UNAVAILABLE, "Docker does not answer")
+        if path.endswith("/kill"):
+            self.state["Running"] = False
+        return {"State": self.state}
+
+    async def stream(self, *_: object) -> AsyncIterator[bytes]:
+        yield b""
+
+
+async def shim_with(record: ContainerRecord, docker: Any, folder: Path) -> tuple[Containers, DockerEvents]:
+    records = DockerRecords(docker, str(folder))
+    records.read()
+    core = Core(ShimSettings(root=str(folder), state=str(folder)), HostTraits(), Store(records), docker)
+    core.store.containers[record.id] = record
+    core.store.live_sandboxes.add(record.sandbox_id)
+    backend = DockerContainers(core, docker, records, CgroupReader(HostTraits()), all_capabilities=True)
+    return Containers(core, backend, docker), DockerEvents(core, docker, records, backend)
+
+
+async def test_a_process_whose_start_broke_off_is_ended_when_docker_is_back(tmp_path: Path) -> None:
+    """The kubelet was told that the start has failed: it starts another one, and would never stop this one."""
+    record, docker = ContainerRecord(id="c", sandbox_id="s", config=b""), Engine()
+    containers, events = await shim_with(record, docker, tmp_path)
+    with pytest.raises(RpcError):
+        await containers.start("c")
+    docker.is_away = False
+    await events.reconcile()
+    assert (record.reason, docker.state["Running"]) == ("StartError", False)

@@ -90,7 +90,8 @@ class DockerEvents:
                 await self._containers.signal(record.id, signal.SIGKILL)
             return
         if running.lock.locked():
-            # A request of this process is starting or stopping it right now.
+            # A request of this process is starting or stopping it right now; its end may have been missed all the same.
+            tasks.spawn(self._container_ended(record.id), f"look at {record.id[:12]}")
             return
         state = await self._state(record.id)
         if state is not None and nanoseconds(state["StartedAt"]) and not record.started_at:

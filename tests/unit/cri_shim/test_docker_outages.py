@@ -18,6 +18,7 @@ from cri_shim.docker.events import DockerEvents
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.records import ContainerRecord
 from cri_shim.settings import ShimSettings
+from tests.waiting import until
 
 TIME = "2026-01-02T03:04:05Z"
 
@@ -61,3 +62,14 @@ async def test_a_process_whose_start_broke_off_is_ended_when_docker_is_back(tmp_
     docker.is_away = False
     await events.reconcile()
     assert (record.reason, docker.state["Running"]) == ("StartError", False)
+
+
+async def test_an_end_is_found_that_was_missed_while_its_container_was_being_stopped(tmp_path: Path) -> None:
+    """Otherwise it would count as running for ever, and each attempt to stop it would wait a minute for its end."""
+    record = ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1)
+    _, events = await shim_with(record, Engine(), tmp_path)
+    running = events._core.store.running("c")
+    async with running.lock:
+        await events.reconcile()
+    await until(running.exited.is_set)
+    assert record.exit_code == 4

@@ -53,19 +53,19 @@ class TerminalParts:
     """Cuts the log of a terminal, which has no frames, at its line breaks and where Docker cuts long lines."""
 
     def __init__(self) -> None:
-        self._held = b""
+        self.held = b""
 
     def feed(self, data: bytes) -> list[tuple[str, bytes]]:
-        self._held += data
+        self.held += data
         found: list[tuple[str, bytes]] = []
         while True:
-            end = self._held.find(b"\n", STAMP_SIZE, STAMP_SIZE + MAX_PART + 1) + 1
-            if not end and len(self._held) > STAMP_SIZE + MAX_PART:
+            end = self.held.find(b"\n", STAMP_SIZE, STAMP_SIZE + MAX_PART + 1) + 1
+            if not end and len(self.held) > STAMP_SIZE + MAX_PART:
                 end = STAMP_SIZE + MAX_PART
             if not end:
                 return found
-            found.append(("stdout", self._held[:end]))
-            self._held = self._held[end:]
+            found.append(("stdout", self.held[:end]))
+            self.held = self.held[end:]
 
 
 def stamped(entry: bytes) -> tuple[int, bytes]:
@@ -125,10 +125,15 @@ class DockerOutput:
         try:
             async for data in self._docker.stream("GET", f"/containers/{self._id}/logs", parameters):
                 self._pieces += 1
-                entries = ((name, *stamped(entry)) for name, entry in cutter.feed(data))
-                self._log.append(b"".join(log_line(name, at, text) for name, at, text in entries if at > since))
+                self._append(cutter.feed(data), since)
         except RpcError as error:
             logger.warning("the output of container %s broke off: %s", self._id, error.message)
+        if isinstance(cutter, TerminalParts) and not follow and len(cutter.held) > STAMP_SIZE:
+            self._append([("stdout", cutter.held)], since)  # no line break follows the last words
+
+    def _append(self, found: list[tuple[str, bytes]], since: int) -> None:
+        entries = ((name, *stamped(entry)) for name, entry in found)
+        self._log.append(b"".join(log_line(name, at, text) for name, at, text in entries if at > since))
 
     def reopen_log(self) -> None:
         self._log.open()

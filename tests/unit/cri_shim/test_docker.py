@@ -351,3 +351,18 @@ async def test_who_has_read_the_log_hears_only_what_it_lacks(tmp_path: Path) -> 
 
     await CommandOutput(CommandChannels(stdout=sink, stderr=sink), tty=False, known=known).copy(reader)
     assert heard == [b"ps\n", b"thr", b"ee\n"]
+
+
+async def test_the_last_words_on_a_terminal_are_kept_although_no_line_break_follows(tmp_path: Path) -> None:
+    async def stream(*_: object) -> AsyncIterator[bytes]:
+        yield STAMP + b"one\r\n" + STAMP.replace(b"05.", b"06.") + b"two"
+
+    config, log = cri.ContainerConfig(log_path="x.log", tty=True).SerializeToString(), tmp_path / "pod" / "x.log"
+    record = ContainerRecord(id="c", sandbox_id="s", config=config, log_path=str(log))
+    made = DockerOutput(cast(Docker, SimpleNamespace(stream=stream)), record)
+    made.open()
+    os.utime(log, (0, 0))  # the container has begun after its log
+    made.follow()
+    await made.wait_drained()
+    made.close()
+    assert [line.split()[2:] for line in log.read_text().splitlines()] == [["F", "one"], ["P", "two"]]

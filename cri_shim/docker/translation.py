@@ -56,6 +56,7 @@ def create_body(
         "Cmd": [],
         "WorkingDir": process["cwd"],
         "Tty": process["terminal"],
+        "Healthcheck": {"Test": ["NONE"]},  # pods have probes; Docker would also run the image's HEALTHCHECK
         "HostConfig": host,
     }
 

@@ -69,6 +69,10 @@ def test_a_container_gets_on_docker_what_its_spec_says() -> None:
     assert (host["CgroupParent"], host["Privileged"], host["DeviceCgroupRules"]) == ("/kubepods/pod1", False, [])
 
 
+def test_docker_does_not_run_the_health_check_of_an_image_in_a_pod() -> None:
+    assert body(cri.ContainerConfig())["Healthcheck"] == {"Test": ["NONE"]}
+
+
 def test_docker_takes_no_group_id_for_a_name() -> None:
     assert body(cri.ContainerConfig(), group_names={"8", "08", "root"})["HostConfig"]["GroupAdd"] == ["008", "9"]
 

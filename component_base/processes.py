@@ -4,6 +4,8 @@ import asyncio
 import contextlib
 import os
 import signal
+import socket
+import struct
 from pathlib import Path
 
 from component_base.linux import process_descriptor
@@ -35,6 +37,16 @@ def children(pid: int) -> list[int]:
         for task in Path(f"/proc/{pid}/task").iterdir():
             found += [int(child) for child in (task / "children").read_text().split()]
     return found
+
+
+def server_of(path: str) -> int:
+    """The id of the process that listens on a unix socket; 0 if none does, or if too many connections wait for it."""
+    with socket.socket(socket.AF_UNIX) as probe:
+        probe.setblocking(False)
+        if probe.connect_ex(path) != 0:
+            return 0
+        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
+    return int(struct.unpack("3i", credentials)[0])
 
 
 def wait_for_foreign(pid: int, *, reap: bool = False) -> asyncio.Future[str]:

@@ -3,8 +3,6 @@
 import os
 import platform
 import shutil
-import socket
-import struct
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -115,16 +113,6 @@ def process_use(pid: int) -> ProcessUse | None:
     tick = os.sysconf("SC_CLK_TCK")
     started = int(boot.split()[1]) + int(own[19]) / tick
     return ProcessUse(started, (int(own[11]) + int(own[12])) / tick, int(own[21]) * os.sysconf("SC_PAGE_SIZE"))
-
-
-def server_of(path: str) -> int:
-    """The id of the process that listens on a unix socket; 0 if none does, or if too many connections wait for it."""
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.setblocking(False)
-        if probe.connect_ex(path) != 0:
-            return 0
-        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    return int(struct.unpack("3i", credentials)[0])
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from component_base.processes import birth, children
-from kube_proxy.entry import HTTP_PROXY_PID
+from kube_proxy.entry import http_proxy_pid
 from skiff.cluster import launch, status
 from skiff.cluster.settings import Layout
 from skiff.cluster.teardown import shims_of
@@ -159,11 +159,10 @@ def cut_power(folder: Path) -> None:
         if pid:  # 0 would be this process itself
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)
-    # kube_proxy leaves HAProxy running, and `skiff down` finds it only by this file.
-    with contextlib.suppress(FileNotFoundError, ProcessLookupError, ValueError):
-        proxy, began = (layout.http_proxy / HTTP_PROXY_PID).read_text().split()
-        if birth(int(proxy)) == began:
-            os.killpg(int(proxy), signal.SIGKILL)
+    # kube_proxy leaves HAProxy running, and `skiff down` finds it only by its files.
+    with contextlib.suppress(ProcessLookupError):
+        if proxy := http_proxy_pid(layout.http_proxy):
+            os.killpg(proxy, signal.SIGKILL)
     end = time.monotonic() + PATIENCE_SECONDS
     while _containers(layout) and time.monotonic() < end:
         time.sleep(0.1)

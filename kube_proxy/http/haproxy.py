@@ -10,12 +10,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from string import Template
 
+from kube_proxy.entry import SOCKET
 from kube_proxy.http.tables import APR1, EACH, END, PATHS, TABLE, Tables, Way, digest, is_shared, tables, text
 from kubeclient.agreements.routes import ProxyListener, RouteBackend, RoutesDocument
 
 CONFIG, CODE = "haproxy.cfg", "routes.lua"
 DEFAULT, NO_ANSWER = "default.pem", "503.http"
-SOCKET = "admin.sock"
 #: An empty folder: the workers see no other files.
 ROOT = "root"
 MIN_SLOTS = 4

@@ -17,8 +17,8 @@ from pathlib import Path
 
 from component_base.pki import write_file, write_private
 from component_base.processes import birth, wait_for_foreign
-from kube_proxy.entry import HTTP_PROXY_PID
-from kube_proxy.http.haproxy import CONFIG, ROOT, SOCKET
+from kube_proxy.entry import HTTP_PROXY_PID, SOCKET, http_proxy_pid
+from kube_proxy.http.haproxy import CONFIG, ROOT
 
 USERS = ("haproxy", "nobody")
 LOG = "haproxy.log"
@@ -53,11 +53,10 @@ class HaproxyProcess:
     @property
     def pid(self) -> int:
         """0 if none runs for this folder."""
-        try:
-            pid, began = self._pid_file.read_text().split()
-        except (OSError, ValueError):
-            return 0
-        return int(pid) if birth(int(pid)) == began else 0
+        return http_proxy_pid(self.folder)
+
+    def _note(self, pid: int) -> None:
+        write_file(self._pid_file, f"{pid} {birth(pid)}\n".encode(), 0o644)
 
     def write(self, texts: Mapping[str, str]) -> None:
         """Replaces these files. Only this user can read them, since some are private keys."""
@@ -83,12 +82,13 @@ class HaproxyProcess:
         """Starts HAProxy or lets it read its files, which have to be checked before. Raises ProxyError."""
         before = await self.worker()
         if pid := self.pid:
+            self._note(pid)  # it may be known by its socket only
             await self._master_listens()
             os.kill(pid, signal.SIGUSR2)
         else:
             self._child = child = await self._run("-W")
             try:
-                write_file(self._pid_file, f"{child.pid} {birth(child.pid)}\n".encode(), 0o644)
+                self._note(child.pid)
             except OSError:
                 child.kill()  # nobody would find it
                 raise

@@ -17,13 +17,13 @@ from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.http2.channel import Http2Channel
 from component_base.pki import write_private
+from component_base.processes import server_of
 from component_base.rpc import RpcError, renamed
 from component_base.tasks import all_of
 from kubeclient.agreements.devices import SLICES, NotCreatedYet, PodClaim, PodClaimStatus, claim_name
 from kubeclient.failures import failures
 from kubelet.api import Api
 from kubelet.devices.health import DeviceHealth
-from kubelet.machine import server_of
 from kubelet.pod import Container, Pod
 from skiff_pb.csi import registration_pb2 as registration
 from skiff_pb.dra import v1_pb2 as dra

@@ -6,9 +6,10 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from component_base.metrics_text import Family, labelled
+from component_base.processes import server_of
 from kubelet.agent import Agent
 from kubelet.containers import config as keys
-from kubelet.machine import Disk, memory_use, process_use, read_disk, server_of
+from kubelet.machine import Disk, memory_use, process_use, read_disk
 from kubelet.observed import State
 from skiff_pb.cri import runtime_pb2 as cri
 

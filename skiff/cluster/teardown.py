@@ -10,8 +10,8 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base import mount_table
-from component_base.processes import birth, children, end_foreign, wait_for_foreign
-from kube_proxy.entry import HTTP_PROXY_PID, PROTOCOL
+from component_base.processes import children, end_foreign, wait_for_foreign
+from kube_proxy.entry import PROTOCOL, http_proxy_pid
 from kube_proxy.held_addresses import HeldAddresses
 from kubelet.entry import BRIDGE, COMMENT, NETWORK
 from skiff.cluster import kept_address, status
@@ -38,10 +38,8 @@ def end_services(layout: Layout) -> None:
 
 def end_http_proxy(layout: Layout) -> None:
     """kube_proxy leaves HAProxy running, since it may only be restarted itself."""
-    with contextlib.suppress(OSError, ValueError):
-        pid, began = (layout.http_proxy / HTTP_PROXY_PID).read_text().split()
-        if birth(int(pid)) == began:
-            asyncio.run(end_foreign(int(pid), PATIENCE_SECONDS))
+    if pid := http_proxy_pid(layout.http_proxy):
+        asyncio.run(end_foreign(pid, PATIENCE_SECONDS))
 
 
 def end_containers(layout: Layout, grace_seconds: float) -> None:

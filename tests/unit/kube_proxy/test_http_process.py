@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import errno
 import os
 import shutil
@@ -11,6 +12,9 @@ from unittest.mock import Mock
 import pytest
 
 from component_base.processes import birth
+from kube_proxy.entry import HTTP_PROXY_PID
+from kube_proxy.http.process import HaproxyProcess
+from skiff.cluster import teardown
 from tests.unit.kube_proxy.outside import WEB, Outside
 from tests.waiting import until
 
@@ -37,3 +41,26 @@ async def test_a_process_whose_id_cannot_be_noted_is_ended(outside: Outside, mon
         await until(lambda: child.poll() is not None)
     finally:
         child.terminate()
+
+
+@pytest.mark.parametrize("is_stopped", [False, True])
+async def test_a_process_is_found_whose_service_was_killed_before_it_noted_the_id(
+    outside: Outside, is_stopped: bool
+) -> None:
+    """By the next service, or by `skiff down`."""
+    outside.publish(WEB)
+    await outside.proxy.sync()
+    child, noted = outside.process._child, outside.folder / HTTP_PROXY_PID
+    assert child is not None
+    noted.unlink()
+    following = HaproxyProcess(outside.folder)
+    try:
+        if is_stopped:
+            await asyncio.to_thread(teardown.end_http_proxy, Mock(http_proxy=outside.folder))
+            assert child.poll() is not None
+        else:
+            await following.load()
+            assert following.pid == child.pid == int(noted.read_text().split()[0])
+    finally:
+        child.terminate()
+        await following.stop()

@@ -14,11 +14,11 @@ import pytest
 from msgspec import structs
 
 from component_base.http2.host import Http2Host
+from component_base.processes import server_of
 from component_base.rpc import CallContext, RpcService
 from kubeclient.agreements.devices import SLICES
 from kubelet.devices.claims import FILE, PATIENCE, SERVICES, ClaimError, DeviceDrivers, PodClaims
 from kubelet.devices.health import SERVICES as HEALTH
-from kubelet.machine import server_of
 from kubelet.pod import Pod
 from skiff_pb.csi import registration_pb2 as registration
 from skiff_pb.dra import health_pb2 as health

@@ -87,7 +87,8 @@ class Supervisor:
         """Calls `become_next` at a moment when the status file names every service that runs."""
         while self._unrecorded:
             await self._clock.sleep(PROBE_FIRST_SECONDS)
-        become_next()
+        if not self._stopping.is_set():  # the next one would start everything again
+            become_next()
 
     async def _keep(self, process: Process) -> None:
         """Runs one process for ever: waits for its requirements, starts or adopts it, probes it, waits for its end,
@@ -230,9 +231,11 @@ def execute_next(layout: Layout) -> None:
         layout.next_supervisor.unlink()
     except (OSError, msgspec.MsgspecError):
         command = launch.supervisor_command(layout)
+    handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a further one would end the next before it has a handler
     try:
         os.execv(command[0], command)
     except OSError as error:
+        signal.signal(signal.SIGHUP, handler)
         log.error("%s cannot follow as supervisor (%s); this one goes on", command[0], error.strerror)
 
 

@@ -3,6 +3,7 @@
 import asyncio
 import os
 import signal
+import subprocess
 import sys
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
@@ -251,7 +252,9 @@ async def test_the_status_appears_when_the_disk_takes_files_again(
 
 def test_a_supervisor_goes_on_if_the_next_one_cannot_begin(layout: Layout, caplog: pytest.LogCaptureFixture) -> None:
     status.note(layout.next_supervisor, ["/removed/bin/python", "-m", "skiff.cluster.supervisor"])
+    handler = signal.getsignal(signal.SIGHUP)
     execute_next(layout)
+    assert signal.getsignal(signal.SIGHUP) == handler
     assert "/removed/bin/python cannot follow as supervisor (No such file or directory)" in caplog.text
 
 
@@ -353,3 +356,23 @@ async def test_a_stop_is_not_lost_while_a_service_ends_that_was_never_ready(layo
     task = asyncio.ensure_future(running.run())
     await until(lambda: task.done() or running.status.processes[0].restarts > 0)
     assert task.done(), "the service is started again"
+
+
+async def test_a_supervisor_that_was_told_to_stop_hands_nothing_over(layout: Layout) -> None:
+    """The next one would start all services again, and `skiff down` would wait in vain."""
+    running, become_next = supervisor(layout), Mock()
+    running.stop()
+    await running.hand_over(become_next)
+    become_next.assert_not_called()
+
+
+def test_a_second_request_to_hand_over_does_not_end_the_next_supervisor_while_it_begins(layout: Layout) -> None:
+    status.note(layout.next_supervisor, [sys.executable, "-c", "import signal; signal.raise_signal(signal.SIGHUP)"])
+    source = """
+import pathlib, signal, sys
+from skiff.cluster import settings, supervisor
+signal.signal(signal.SIGHUP, print)
+supervisor.execute_next(settings.Layout.of(pathlib.Path(sys.argv[1])))
+sys.exit("it has not begun")
+"""
+    assert subprocess.run([sys.executable, "-c", source, layout.state], check=False).returncode == 0

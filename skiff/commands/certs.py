@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 
 from component_base.clock import SystemClock
+from component_base.pki import write_private
 from skiff.cluster import certificates, launch, outside_store, settings, user_kubeconfig, worker_certificates
 from skiff.cluster.certificates import RENEW_DAYS
 from skiff.cluster.settings import Layout
@@ -58,11 +59,14 @@ def certs_store(folder: Path, addresses: tuple[str, ...]) -> None:
 def certs_renew(state_dir: Path, due: bool) -> None:
     """Renew all certificates, with the same authorities, and have the services use them."""
     layout = Layout.of(state_dir)
-    wanted = settings.of(layout)
+    wanted, unfinished = settings.of(layout), layout.kubeconfigs / "renewal.part"
+    # After an interruption no file may be due, while services still use the certificates that they have read.
+    renews_all = not due or unfinished.exists()
+    write_private(unfinished, b"")
     if wanted.role == "worker":  # the kubelet renews its own
-        renewed = asyncio.run(worker_certificates.renew(wanted, layout, SystemClock(), force=not due))
+        renewed = asyncio.run(worker_certificates.renew(wanted, layout, SystemClock(), force=renews_all))
     else:
-        renewed = certificates.ensure(wanted, layout, SystemClock(), renew=not due)
+        renewed = certificates.ensure(wanted, layout, SystemClock(), renew=renews_all)
     for name in renewed:
         click.echo(name)
     if restarted := launch.restart_readers(layout, renewed):
@@ -71,3 +75,4 @@ def certs_renew(state_dir: Path, due: bool) -> None:
         for path, theirs in user_kubeconfig.with_context(os.environ, ours):
             new = user_kubeconfig.add_context(theirs, ours, user_kubeconfig.CONTEXT)
             user_kubeconfig.write(path, {**theirs, "users": new["users"]})
+    unfinished.unlink(missing_ok=True)

@@ -6,6 +6,7 @@ import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 from click.testing import CliRunner
@@ -58,3 +59,18 @@ def test_a_renewal_that_ended_between_a_key_and_its_certificate_is_completed(tmp
     certificates.ensure(WANTED, layout, SystemClock(), renew=True)
     (layout.pki / "apiserver.crt").write_bytes(earlier)
     assert certificates.ensure(WANTED, layout, SystemClock()) == ["apiserver"]
+
+
+def test_services_start_again_also_if_the_renewal_was_interrupted(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No file is due any more, but the services go on with what they have read, until that ends."""
+    layout = Layout.of(tmp_path)
+    settings.save(layout.settings, WANTED)
+    certificates.ensure(WANTED, layout, ManualClock(SystemClock().now() - 320 * 86_400))
+    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "config"))
+    restart = Mock(side_effect=[KeyboardInterrupt, [], []])
+    monkeypatch.setattr(launch, "restart_readers", restart)
+    for _ in range(3):
+        CliRunner().invoke(root, ["certs", "renew", "--due", f"--state-dir={tmp_path}"])
+    assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]

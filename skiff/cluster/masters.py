@@ -12,7 +12,7 @@ import msgspec
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.rpc import RpcError
-from kubeclient.kubeconfig import KubeConfig
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster import (
     certificates,
@@ -98,15 +98,17 @@ def master_settings(learned: ClusterSettings, keys: SharedKeys) -> ClusterSettin
 async def leave(layout: Layout) -> str:
     """Before this host's services stop for good: take its member out of the store, if other masters go on.
 
-    Returns a sentence about it; "" on a worker and on the only master. Raises SettingsError where the others could not
-    go on.
+    Returns a sentence about it; "" on a worker, and where the store ends with this master. Raises SettingsError where
+    the others could not go on.
     """
     try:
         wanted = settings.load(layout.settings)
     except SettingsError:
         return ""
-    if wanted is None or wanted.role != "control-plane" or wanted.etcd_servers:
+    if wanted is None or wanted.role != "control-plane":
         return ""
+    if wanted.etcd_servers:
+        return "the store outside goes on without this master"
     try:
         if not await store_members.leave(wanted, layout):
             return ""
@@ -129,5 +131,5 @@ async def forget_node(layout: Layout) -> None:
         async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
             await versions.forget(client, wanted.node_name)
             await client.delete(f"/api/v1/nodes/{wanted.node_name}")
-    except (StatusError, httpx.TransportError, OSError):
+    except (StatusError, httpx.TransportError, OSError, KubeConfigError):
         return  # `kubectl delete node` can do it later; until then the node is only listed as NotReady.

@@ -14,8 +14,9 @@ from click.testing import CliRunner
 
 import skiff
 from component_base.clock import SystemClock
+from kubeclient.rest import RestClient
 from skiff.__main__ import root
-from skiff.cluster import certificates, host_files, masters, settings, teardown, user_kubeconfig
+from skiff.cluster import certificates, host_files, masters, settings, teardown, user_kubeconfig, versions
 from skiff.cluster.settings import ClusterSettings, Layout
 from skiff.commands.down import belongings
 
@@ -79,6 +80,28 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
         assert "still mounted" in CliRunner().invoke(root, command).output
     assert CliRunner().invoke(root, command).exit_code == 0
     assert (user_kubeconfig.read(theirs) or {})["contexts"] == []
+
+
+@pytest.mark.parametrize("has_kubeconfig", [True, False])
+def test_a_master_whose_store_is_outside_takes_its_node_and_its_version_along(
+    layout: Layout, monkeypatch: pytest.MonkeyPatch, has_kubeconfig: bool
+) -> None:
+    """Workers would wait for its upgrade for ever. A deletion that is repeated has no kubeconfig any more."""
+    wanted = ClusterSettings(
+        node_name="a", node_ip="10.0.0.1", server="https://10.0.0.1:6443", etcd_servers=("http://10.0.1.1:2379",)
+    )
+    settings.save(layout.settings, wanted)
+    if has_kubeconfig:
+        certificates.ensure(wanted, layout, SystemClock())
+    monkeypatch.setenv("KUBECONFIG", str(layout.state / "config"))
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+    for name in ("end_services", "end_containers", "remove_network"):
+        monkeypatch.setattr(teardown, name, Mock())
+    monkeypatch.setattr(versions, "forget", forget := AsyncMock())
+    monkeypatch.setattr(RestClient, "delete", delete := AsyncMock())
+    assert CliRunner().invoke(root, ["delete", "--yes", f"--state-dir={layout.state}"]).exit_code == 0
+    assert forget.await_count == has_kubeconfig
+    assert [one.args for one in delete.await_args_list] == [("/api/v1/nodes/a",)] * has_kubeconfig
 
 
 def test_files_of_others_stay(layout: Layout) -> None:

@@ -231,20 +231,23 @@ class Expiry:
     name: str
     subject: str
     days: float
+    begin: float
 
 
 def expiries(layout: Layout, clock: Clock) -> list[Expiry]:
-    """All certificates of the cluster on this host, the earliest expiry first."""
+    """All certificates of the cluster on this host, the earliest expiry first. Raises SettingsError."""
     found: list[Expiry] = []
-
-    def note(name: str, pem: bytes) -> None:
-        subject = x509.load_pem_x509_certificate(pem).subject.rfc4514_string()
-        found.append(Expiry(name, subject, days_left(pem, clock.now())))
-
-    for path in sorted(layout.pki.rglob("*.crt")):
-        note(str(path.relative_to(layout.pki).with_suffix("")), path.read_bytes())
-    for path in sorted(layout.kubeconfigs.glob("*.conf")):
-        user = yaml.safe_load(path.read_text())["users"][0]["user"]
-        if "client-certificate-data" in user:
-            note(path.name, base64.b64decode(user["client-certificate-data"]))
+    for path in (*sorted(layout.pki.rglob("*.crt")), *sorted(layout.kubeconfigs.glob("*.conf"))):
+        name, pem = str(path).removeprefix(f"{layout.pki}/").removesuffix(".crt"), path.read_bytes()
+        try:
+            if path.suffix == ".conf":
+                user = yaml.safe_load(pem)["users"][0]["user"]
+                if "client-certificate-data" not in user:
+                    continue
+                name, pem = path.name, base64.b64decode(user["client-certificate-data"])
+            one = x509.load_pem_x509_certificate(pem)
+        except (ValueError, LookupError, TypeError, yaml.YAMLError) as error:
+            raise SettingsError(f"{path} is damaged") from error
+        begin = one.not_valid_before_utc.timestamp()
+        found.append(Expiry(name, one.subject.rfc4514_string(), days_left(pem, clock.now()), begin))
     return sorted(found, key=lambda e: e.days)

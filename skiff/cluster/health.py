@@ -7,14 +7,12 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from cryptography import x509
-
 from component_base.clock import Clock
 from component_base.hosts import has_address
 from component_base.pki import LEAF_DAYS
 from skiff.cluster import certificates, host, kept_address, launch, status, worker_certificates
 from skiff.cluster.host import Finding
-from skiff.cluster.settings import OUTSIDE_STORE, ClusterSettings, Layout
+from skiff.cluster.settings import OUTSIDE_STORE, ClusterSettings, Layout, SettingsError
 
 #: Part of the disk: with less, the kubelet takes no new pods, and removes images.
 LEAST_FREE = 0.15
@@ -25,9 +23,13 @@ MINUTE_SECONDS = 60.0
 
 def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
     """Only reads, and asks no other host."""
+    try:
+        ends = certificates.expiries(layout, clock)
+    except SettingsError as error:
+        ends = []
+        yield Finding("certificates", False, str(error), "run `skiff up`; if it cannot make a new one, put back a copy")
     # If certificates begin in the future, the clock was set back.
-    found = (x509.load_pem_x509_certificate(path.read_bytes()) for path in layout.pki.rglob("*.crt"))
-    ahead = max((each.not_valid_before_utc.timestamp() for each in found), default=0.0) - clock.now()
+    ahead = max((each.begin for each in ends), default=0.0) - clock.now()
     yield Finding(
         "clock",
         ahead <= MINUTE_SECONDS,
@@ -44,7 +46,6 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
         yield Finding("address of this node", is_here and not is_kept, said, advice, fatal=not is_here)
     if wanted.role == "worker" and worker_certificates.identity_has_ended(layout, clock):
         yield Finding("identity of this node", False, "its certificate has ended", worker_certificates.ANEW)
-    ends = certificates.expiries(layout, clock)
     # What an authority has issued ends with it, and nothing renews an authority.
     last = [one for one in ends if one.name.endswith("ca") and one.days < LEAF_DAYS]
     for first in (last or ends)[:1]:

@@ -9,10 +9,12 @@ from types import SimpleNamespace
 
 import msgspec
 import pytest
+from click.testing import CliRunner
 
 from component_base.pki import CertificateAuthority
 from kubeclient import certificate_files
-from skiff.cluster import certificates, completion, health, settings, worker_certificates
+from skiff.__main__ import root
+from skiff.cluster import certificates, completion, health, settings, status, worker_certificates
 from skiff.cluster.settings import ClusterSettings, Layout, Ports, SettingsError
 from tests.manual_clock import ManualClock
 
@@ -94,3 +96,18 @@ async def test_a_worker_that_was_off_for_too_long_is_told_how_it_comes_back(layo
     layout.kubeconfigs.joinpath(worker_certificates.BOOTSTRAP).touch()
     layout.kubeconfigs.joinpath("kubelet.conf").unlink()
     assert await completion.renew_worker(worker, layout, ManualClock(NOW)) == []
+
+
+@pytest.mark.parametrize("name", ["pki/apiserver.crt", "pki/etcd/ca.crt", "kubeconfig/admin.conf"])
+@pytest.mark.parametrize("command", ["status", "doctor", "certs show"])
+def test_a_damaged_certificate_is_named(
+    layout: Layout, name: str, command: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("skiff.cluster.leaders.SECONDS", 0.0)  # nobody answers
+    (layout.state / name).write_bytes(b"")
+    layout.run.mkdir()
+    status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))
+    done = CliRunner().invoke(root, [*command.split(), f"--state-dir={layout.state}"], catch_exceptions=False)
+    assert done.exit_code == 1
+    assert f"{layout.state / name} is damaged" in done.output
+    assert command != "doctor" or "address of this node" in done.output, "the other checks go on"

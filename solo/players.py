@@ -95,10 +95,13 @@ class Players:
             node = new_node(name, address, capacity, labels, self._clock.now())
             await self._client.create("/api/v1/nodes", node)
             self._silent.discard(name)
-            renewed = timestamps.format_micro(self._clock.now())
-            spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": renewed}
-            with tolerate(409):  # an earlier node of this name has left it
-                await self._client.create(LEASES, {"metadata": {"name": name}, "spec": spec})
+            await self._create_lease(name)
+
+    async def _create_lease(self, name: str) -> None:
+        renewed = timestamps.format_micro(self._clock.now())
+        spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": renewed}
+        with tolerate(409):  # an earlier node of this name has left it
+            await self._client.create(LEASES, {"metadata": {"name": name}, "spec": spec})
 
     def silence(self, name: str, is_silent: bool) -> None:
         (self._silent.add if is_silent else self._silent.discard)(name)
@@ -118,7 +121,11 @@ class Players:
         try:
             async with self._slots:
                 change = {"spec": {"renewTime": timestamps.format_micro(self._clock.now())}}
-                await self._client.patch(f"{LEASES}/{name}", change, MERGE)
+                renewed = None
+                with tolerate(404):
+                    renewed = await self._client.patch(f"{LEASES}/{name}", change, MERGE)
+                if renewed is None:
+                    await self._create_lease(name)
             node = self._nodes.get(name)
             if node is not None and any(
                 one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions

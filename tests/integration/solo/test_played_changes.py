@@ -147,3 +147,10 @@ def test_a_pod_fails_at_its_deadline(cluster: Cluster, is_given_later: bool) -> 
     status = (cluster.get("pod/web") or {})["status"]
     assert (status["phase"], status["reason"]) == ("Failed", "DeadlineExceeded")
     assert "DisruptionTarget" not in conditions(cluster, "pod/web")
+
+
+def test_a_node_makes_its_deleted_lease_again(cluster: Cluster) -> None:
+    cluster.delete("lease/node-1", "kube-node-lease")
+    cluster.advance(minutes=2)
+    assert cluster.wait("node/node-1", "Ready", seconds=0)
+    assert cluster.get("lease/node-1", "kube-node-lease")

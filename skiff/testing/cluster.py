@@ -75,6 +75,8 @@ class Cluster:
         self._stream = connection.makefile("rb")
         self._connection = connection
         self._lock = threading.Lock()
+        #: Answers that are yet to come: a call that is interrupted, as by Ctrl-C or a test's time limit, leaves one.
+        self._unread = 0
         self._checks: list[operators.Check] = []
         self._numbers = itertools.count(1)
         greeting = self._stream.readline()
@@ -336,7 +338,10 @@ class Cluster:
     def _call(self, method: str, /, **arguments: Any) -> Any:
         with self._lock:
             self._connection.sendall(json.dumps([method, arguments]).encode() + b"\n")
-            line = self._stream.readline()
+            self._unread += 1
+            while self._unread:
+                line = self._stream.readline()
+                self._unread -= 1
         if not line:
             raise ClusterError("the cluster has ended")
         answer = json.loads(line)

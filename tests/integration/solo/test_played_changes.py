@@ -6,6 +6,7 @@ import multiprocessing
 import os
 import signal
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -154,3 +155,14 @@ def test_a_node_makes_its_deleted_lease_again(cluster: Cluster) -> None:
     cluster.advance(minutes=2)
     assert cluster.wait("node/node-1", "Ready", seconds=0)
     assert cluster.get("lease/node-1", "kube-node-lease")
+
+
+def test_the_answer_to_an_interrupted_call_is_not_given_to_the_next(
+    cluster: Cluster, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After Ctrl-C, or when pytest-timeout has ended a test, its fixtures still clean up and ask for the report."""
+    with monkeypatch.context() as interrupted:
+        interrupted.setattr(cluster, "_stream", Mock(readline=Mock(side_effect=KeyboardInterrupt)))
+        with pytest.raises(KeyboardInterrupt):
+            cluster.get("namespace/default")
+    assert (cluster.get("node/node-1") or {})["kind"] == "Node"

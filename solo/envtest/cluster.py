@@ -4,6 +4,7 @@ import os
 from dataclasses import replace
 from pathlib import Path
 
+from apimachinery.errors import tolerate
 from apiserver import options
 from apiserver.authn.options import client_ca_files
 from component_base import logs
@@ -73,11 +74,11 @@ async def serve(folder: Path, clock: ClusterClock, machine: StoreMachine, flags:
 
 async def _play(plane: ControlPlane, nodes: int, pair: tuple[Path, Path]) -> None:
     from solo import forks  # most clusters here have no nodes
-    from solo.players import LEASES
 
     client, loop = plane.client("system:solo"), cluster_loop()
-    for path in ("/api/v1/nodes", LEASES):
-        await client.delete(path)  # those of an earlier apiserver
+    for number in range(1, nodes + 1):
+        with tolerate(404):  # an earlier apiserver may have left it
+            await client.delete(f"/api/v1/nodes/node-{number}")
     for file, name in zip(pair, ("server.crt", "server.key"), strict=True):
         (plane.folder / name).write_bytes(file.read_bytes())
     await forks.play(loop, client, ClusterClock(loop), nodes, plane.folder)

@@ -226,3 +226,25 @@ def test_controllers_and_nodes_can_be_chosen(programs: Path, tmp_path: Path, mon
     wait_until(lambda: client.get(path).json().get("status", {}).get("readyReplicas") == 2)
     assert len(client.get("/api/v1/nodes").json()["items"]) == 2
     environment.stop()
+
+
+def test_a_node_of_the_test_outlives_the_apiserver_beside_played_ones(
+    programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def uids() -> dict[str, str]:
+        listed = environment.client.get("/api/v1/nodes").json()["items"]
+        return {node["metadata"]["name"]: node["metadata"]["uid"] for node in listed}
+
+    monkeypatch.setenv("SKIFF_ENVTEST", "nodes=1")
+    environment = Environment(programs, tmp_path)
+    environment.start()
+    try:
+        earlier = eventually(lambda: uids().get("node-1"))
+        create(environment.client, "/api/v1/nodes", "mine")
+        environment.client.close()
+        environment.apiserver.stop()
+        environment.start_apiserver()
+        wait_until(lambda: uids().get("node-1", earlier) != earlier)
+        assert "mine" in uids()
+    finally:
+        environment.stop()

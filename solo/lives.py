@@ -15,10 +15,6 @@ PULL_STATUS_SECONDS = 3.0
 KILLED = 137
 #: The phases in which nothing starts again.
 ENDED = ("Succeeded", "Failed")
-PAST_DEADLINE = {
-    "reason": "DeadlineExceeded",
-    "message": "Pod was active on the node longer than the specified deadline",
-}
 
 
 @dataclass(slots=True)
@@ -61,8 +57,10 @@ class Life:
         self.taken_at, limit = self.taken_at or now, self.pod.spec.activeDeadlineSeconds
         left = self.taken_at + limit - now if limit else None
         if left is not None and left <= 0 and self.phase not in ENDED:
+            from kubelet.sync.admit import PAST_DEADLINE  # few tests need it, and it takes long to import
+
             self.kill(now)
-            self.verdict = PAST_DEADLINE
+            self.verdict = {"reason": PAST_DEADLINE.reason, "message": PAST_DEADLINE.message}
         due = None if self.phase in ENDED else self._follow(script, now)
         return None if self.phase in ENDED else min((one for one in (due, left) if one is not None), default=None)
 
@@ -109,7 +107,7 @@ class Life:
         """What a kubelet records of the present trouble: type, reason and message."""
         container, waiting = self.pod.spec.containers[0], self.state.get("waiting")
         if verdict := self.verdict:
-            return [("Normal" if verdict is PAST_DEADLINE else "Warning", verdict["reason"], verdict["message"])]
+            return [("Warning" if verdict["reason"] == "Evicted" else "Normal", verdict["reason"], verdict["message"])]
         if waiting is None:
             why = self.known.get("why", "the test wants it")
             is_unhealthy = self.runs and not self.is_ready

@@ -95,13 +95,8 @@ class Players:
             node = new_node(name, address, capacity, labels, self._clock.now())
             await self._client.create("/api/v1/nodes", node)
             self._silent.discard(name)
-            await self._create_lease(name)
-
-    async def _create_lease(self, name: str) -> None:
-        renewed = timestamps.format_micro(self._clock.now())
-        spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": renewed}
-        with tolerate(409):  # an earlier node of this name has left it
-            await self._client.create(LEASES, {"metadata": {"name": name}, "spec": spec})
+            with tolerate(409):  # an earlier node of this name has left it
+                await self._client.create(LEASES, new_lease(name, self._clock.now()))
 
     def silence(self, name: str, is_silent: bool) -> None:
         (self._silent.add if is_silent else self._silent.discard)(name)
@@ -118,27 +113,18 @@ class Players:
         await asyncio.gather(*(self._renew(name) for name in there))
 
     async def _renew(self, name: str) -> None:
-        try:
-            async with self._slots:
-                change = {"spec": {"renewTime": timestamps.format_micro(self._clock.now())}}
-                renewed = None
-                with tolerate(404):
-                    renewed = await self._client.patch(f"{LEASES}/{name}", change, MERGE)
-                if renewed is None:
-                    await self._create_lease(name)
-            node = self._nodes.get(name)
-            if node is not None and any(
-                one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions
-            ):
-                # The node controller has given up the node and called its pods unready: the node says how they are.
-                status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
-                await self._client.patch(f"/api/v1/nodes/{name}/status", status)
-                for life in self._lives.values():
-                    if life.pod.spec.nodeName == name:
-                        life.since.pop("Ready", None)
-                        self._play(life)
-        except failures() as error:
-            log.warning("the heartbeat of node %s: %s", name, error)
+        lease = new_lease(name, self._clock.now())
+        if not await self._write(self._client.patch, f"{LEASES}/{name}", lease, MERGE):
+            await self._write(self._client.create, LEASES, lease)  # somebody has deleted it
+        node = self._nodes.get(name)
+        if node is not None and any(one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions):
+            # The node controller has given up the node and called its pods unready: the node says how they are.
+            status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
+            await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status)
+            for life in self._lives.values():
+                if life.pod.spec.nodeName == name:
+                    life.since.pop("Ready", None)
+                    self._play(life)
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
         """Answers requests for folders that are used as volumes. No folder is made, since no container uses it."""
@@ -295,6 +281,11 @@ def conditions(at: str) -> list[Obj]:
         | {"lastHeartbeatTime": at, "lastTransitionTime": at}
         for kind, status, reason in said
     ]
+
+
+def new_lease(name: str, now: float) -> Obj:
+    spec = {"holderIdentity": name, "leaseDurationSeconds": 40, "renewTime": timestamps.format_micro(now)}
+    return {"metadata": {"name": name}, "spec": spec}
 
 
 def new_node(name: str, address: str, capacity: dict[str, str], labels: dict[str, str], now: float) -> Obj:

@@ -5,7 +5,6 @@ import contextlib
 import os
 import signal
 import socket
-import struct
 from pathlib import Path
 
 from component_base.linux import process_descriptor
@@ -45,8 +44,7 @@ def server_of(path: str) -> int:
         probe.setblocking(False)
         if probe.connect_ex(path) != 0:
             return 0
-        credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, struct.calcsize("3i"))
-    return int(struct.unpack("3i", credentials)[0])
+        return probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED)  # the id is the first number of the answer
 
 
 def wait_for_foreign(pid: int, *, reap: bool = False) -> asyncio.Future[str]:

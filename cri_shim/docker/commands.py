@@ -21,7 +21,7 @@ DRAIN_SECONDS = 10.0
 #: Docker tells nobody that a process has ended, so it is asked again and again, at first after this time.
 FIRST_LOOK_SECONDS = 0.01
 MAX_LOOK_SECONDS = 1.0
-#: The exit code of processes that the kernel ends together with their container.
+#: The exit code after SIGKILL, also of processes that the kernel ends together with their container.
 KILLED = 128 + signal.SIGKILL
 #: Keys for detaching that nobody types. Docker's own begin with ctrl-p, and it would take that out of what people type.
 DETACH_KEYS = "ctrl-^,ctrl-@,ctrl-^,ctrl-@"

@@ -17,6 +17,7 @@ from cri_shim.containers.inputs import container_inputs
 from cri_shim.containers.users import resolve_user
 from cri_shim.core import Core
 from cri_shim.docker import translation
+from cri_shim.docker.commands import KILLED
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.engine_api import Docker
 from cri_shim.docker.images import DockerImages
@@ -34,8 +35,6 @@ logger = logging.getLogger(__name__)
 MAX_LINKS = 8
 #: Images whose accounts are remembered.
 MOST_ACCOUNTS = 100
-#: The exit code after SIGKILL.
-KILLED = 137
 MEMORY = Path("/sys/fs/cgroup/memory")
 
 
@@ -78,8 +77,7 @@ class DockerSandboxes:
         await ignore_missing(self._docker.call("POST", f"/containers/{sandbox_id}/stop", {"t": 0}))
 
     async def delete(self, sandbox_id: str) -> None:
-        await ignore_missing(self._docker.call("DELETE", f"/containers/{sandbox_id}", {"force": 1, "v": 1}))
-        self._records.remove(sandbox_id)
+        await self._records.delete(sandbox_id)
 
 
 class DockerContainers:
@@ -131,7 +129,7 @@ class DockerContainers:
             try:
                 found = await self._read(probe, "/etc/passwd"), await self._read(probe, "/etc/group")
             finally:
-                await asyncio.shield(self._docker.call("DELETE", f"/containers/{probe}", {"force": 1, "v": 1}))
+                await asyncio.shield(self._records.delete(probe))
         self._accounts[image.id] = found
         if len(self._accounts) > MOST_ACCOUNTS:
             del self._accounts[next(iter(self._accounts))]
@@ -152,11 +150,8 @@ class DockerContainers:
                 path = posixpath.join(posixpath.dirname(path), member.linkname)
         return None
 
-    def output(self, record: ContainerRecord) -> DockerOutput:
-        return DockerOutput(self._docker, record)
-
     async def start(self, record: ContainerRecord) -> DockerOutput:
-        output = self.output(record)
+        output = DockerOutput(self._docker, record)
         output.open()
         await self.watch_memory(record)
         try:
@@ -203,8 +198,7 @@ class DockerContainers:
         """Nothing to do: Docker frees everything itself."""
 
     async def delete(self, record: ContainerRecord) -> None:
-        await ignore_missing(self._docker.call("DELETE", f"/containers/{record.id}", {"force": 1, "v": 1}))
-        self._records.remove(record.id)
+        await self._records.delete(record.id)
         await self.killed_for_memory(record.id, 0)
 
     async def update_resources(self, record: ContainerRecord, resources: Mapping[str, Any]) -> None:

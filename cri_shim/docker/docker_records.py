@@ -17,15 +17,14 @@ OWNER_LABEL = "skiff.dev/owner"
 logger = logging.getLogger(__name__)
 
 
-def owner_filter(root: str) -> dict[str, list[str]]:
-    """For Docker's lists and events: only the containers of the shim with this root folder."""
-    return {"label": [f"{OWNER_LABEL}={root}"]}
-
-
 class DockerRecords(RecordFiles):
     def __init__(self, docker: Docker, root: str) -> None:
         super().__init__(root)
         self._docker, self._root = docker, root
+        #: The label for all containers that we create, so that `load` finds those that a killed shim has left.
+        self.owner = {OWNER_LABEL: root}
+        #: For Docker's lists and events: only our containers.
+        self.filters = {"label": [f"{OWNER_LABEL}={root}"]}
 
     def labels(self, record: Record, asked: Mapping[str, str]) -> dict[str, str]:
         """The labels of a new container: those that the kubelet wants, and ours."""
@@ -33,26 +32,22 @@ class DockerRecords(RecordFiles):
             return {**asked, **self.owner, records.KIND_LABEL: "sandbox"}
         return {**asked, **self.owner, records.KIND_LABEL: "container", records.SANDBOX_LABEL: record.sandbox_id}
 
-    @property
-    def owner(self) -> dict[str, str]:
-        """The label for all containers that we create, so that `load` finds those that a killed shim has left."""
-        return {OWNER_LABEL: self._root}
+    async def listed(self) -> list[str]:
+        """The ids of our containers that Docker has, with or without a record."""
+        found = await self._docker.call("GET", "/containers/json", {"all": 1, "filters": json.dumps(self.filters)})
+        return [container["Id"] for container in found]
 
-    @property
-    def filters(self) -> dict[str, list[str]]:
-        return owner_filter(self._root)
+    async def delete(self, identity: str) -> None:
+        """Removes a container, also one that runs, with its volumes and its record."""
+        await ignore_missing(self._docker.call("DELETE", f"/containers/{identity}", {"force": 1, "v": 1}))
+        self.remove(identity)
 
     async def load(self) -> list[Record]:
         """Also removes containers without a record: the shim was killed while it created them."""
         found = await asyncio.to_thread(self.read)
-        known = {record.id for record in found}
-        parameters: dict[str, str | int] = {"all": 1, "filters": json.dumps(self.filters)}
-        for container in await self._docker.call("GET", "/containers/json", parameters):
-            if container["Id"] not in known:
-                logger.info("removing the incomplete container %s", container["Id"])
-                await ignore_missing(
-                    self._docker.call("DELETE", f"/containers/{container['Id']}", {"force": 1, "v": 1})
-                )
+        for identity in set(await self.listed()) - {record.id for record in found}:
+            logger.info("removing the incomplete container %s", identity)
+            await self.delete(identity)
         return found
 
     async def create_container(self, record: Record, name: str, body: Mapping[str, Any]) -> None:
@@ -75,5 +70,5 @@ class DockerRecords(RecordFiles):
             return True
         if found["Config"]["Labels"].get(OWNER_LABEL) != self._root or self.has(found["Id"]):
             return False
-        await ignore_missing(self._docker.call("DELETE", f"/containers/{found['Id']}", {"force": 1, "v": 1}))
+        await self.delete(found["Id"])
         return True

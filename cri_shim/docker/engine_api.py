@@ -51,9 +51,7 @@ class Docker:
         self, method: Method, path: str, parameters: Parameters = None, content: bytes = b"", headers: Headers = None
     ) -> AsyncIterator[bytes]:
         """Yields the answer's bytes as they come; the first item is empty and says that the answer has begun."""
-        reader, writer = await self._request(
-            method, path, parameters, content, {"Connection": "close"} | dict(headers or {})
-        )
+        reader, writer = await self._request(method, path, parameters, content, headers or {})
         try:
             yield b""
             while piece := await reader.read(READ_SIZE):

@@ -1,10 +1,9 @@
 """What `skiff up`, `skiff down` and tests do with Docker while no shim runs. Raises RpcError."""
 
 import asyncio
-import json
 
 from component_base.rpc import Code, RpcError, ignore_missing
-from cri_shim.docker.docker_records import owner_filter
+from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.engine_api import Docker
 from cri_shim.docker.images import DockerImages
 from cri_shim.images.image_build import BuiltImage
@@ -34,10 +33,9 @@ async def load_into_docker(socket: str, image: BuiltImage) -> bool:
 
 async def end_docker_containers(socket: str, root: str, seconds: float, *, remove: bool) -> None:
     """Ends all containers of the shim whose root folder is `root`. They have `seconds` to end by themselves."""
-    docker = Docker(socket)
-    listed = await docker.call("GET", "/containers/json", {"all": 1, "filters": json.dumps(owner_filter(root))})
-    paths = [f"/containers/{each['Id']}" for each in listed]
-    stopping = (docker.call("POST", f"{path}/stop", {"t": int(seconds)}) for path in paths)
-    await asyncio.gather(*(ignore_missing(call) for call in stopping))
+    records = DockerRecords(docker := Docker(socket), root)
+    ours = await records.listed()
+    stopping = (docker.call("POST", f"/containers/{each}/stop", {"t": int(seconds)}) for each in ours)
+    await asyncio.gather(*map(ignore_missing, stopping))
     if remove:
-        await asyncio.gather(*(ignore_missing(docker.call("DELETE", path, {"force": 1, "v": 1})) for path in paths))
+        await asyncio.gather(*map(records.delete, ours))

@@ -8,8 +8,9 @@ from typing import Any
 
 from component_base import tasks
 from component_base.rpc import RpcError, ignore_missing
-from cri_shim.containers.lifecycle import Lifecycle
+from cri_shim.containers.lifecycle import UNKNOWN_EXIT, Lifecycle
 from cri_shim.core import Core, Running
+from cri_shim.docker.commands import KILLED
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.engine_api import Docker
@@ -22,7 +23,6 @@ RETRY_SECONDS = 0.5
 MAX_RETRY_SECONDS = 10.0
 #: Docker may tell that the kernel has killed a container for its memory only after it has told the container's end.
 LATE_SECONDS = 0.3
-KILLED = "137"
 
 
 class DockerEvents:
@@ -62,7 +62,7 @@ class DockerEvents:
             if record := self._core.store.containers.get(identity):
                 record.oom_killed = True
         elif identity in self._core.store.containers:
-            killed = event["Actor"].get("Attributes", {}).get("exitCode") == KILLED
+            killed = event["Actor"].get("Attributes", {}).get("exitCode") == str(KILLED)
             tasks.spawn(self._container_ended(identity, LATE_SECONDS if killed else 0.0), f"exit of {identity[:12]}")
         elif identity in self._core.store.sandboxes:
             self._lifecycle.sandbox_ended(identity)
@@ -99,12 +99,9 @@ class DockerEvents:
             record.started_at, record.pid = nanoseconds(state["StartedAt"]), state["Pid"]
         if not record.started_at:
             return
-        if state is None:
-            await self._lifecycle.lost(record)
-            return
-        if not isinstance(running.io, DockerOutput) or running.io.has_ended:
+        if state is not None and (not isinstance(running.io, DockerOutput) or running.io.has_ended):
             await self._follow_output(record, running)
-        if state["Running"]:
+        if state is not None and state["Running"]:
             await self._containers.watch_memory(record)
         else:
             await self._container_ended(record.id)
@@ -114,7 +111,7 @@ class DockerEvents:
         if running.io is not None:
             running.io.close()
             running.io = None
-        output = self._containers.output(record)
+        output = DockerOutput(self._docker, record)
         try:
             await asyncio.to_thread(output.open)
             output.follow()
@@ -132,7 +129,7 @@ class DockerEvents:
                 return
             state = await self._state(container_id)
             if state is None:
-                await self._lifecycle.finish(record, 255, self._core.now_ns(), "Unknown")
+                await self._lifecycle.finish(record, UNKNOWN_EXIT, self._core.now_ns(), "Unknown")
             elif not state["Running"]:
                 killed = await self._containers.killed_for_memory(container_id, state["ExitCode"])
                 record.oom_killed = record.oom_killed or killed or state["OOMKilled"]

@@ -153,8 +153,7 @@ def cut_power(folder: Path) -> None:
     The notes in the folder may be older than this machine's last start: other processes may have their numbers now.
     """
     layout = Layout.of(folder)
-    noted = status.read(layout.status)
-    services = [one.pid for one in noted.processes if status.is_running(one.pid, one.argv)] if noted else []
+    services = [one.pid for one in status.processes(layout.status) if status.is_running(one.pid, one.argv)]
     for pid in (launch.supervisor_pid(layout), *services, *_containers(layout)):
         if pid:  # 0 would be this process itself
             with contextlib.suppress(ProcessLookupError):

@@ -73,8 +73,7 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
         is_on = Path("/proc/sys", *switch.split(".")).read_text().strip() != "0"
         said = "on" if is_on else "off: pods reach nothing outside of this host, and no pods of other nodes"
         yield Finding(f"forwarding of IPv{version}", is_on, said, f"sysctl -w {switch}=1")
-    current = status.read(layout.status)
-    for process in current.processes if current else ():
+    for process in status.processes(layout.status):
         is_well, said = process.state == "ready", process.state
         if process.last_exit:
             said += f"; before, it {process.last_exit}" if is_well else f": {process.last_exit}"

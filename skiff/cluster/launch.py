@@ -108,32 +108,29 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
 
 def changed(layout: Layout, wanted: Sequence[Process]) -> list[str]:
     """The running services whose flags have changed."""
-    current = status.read(layout.status)
-    running = {process.name: process.argv[1:] for process in current.processes} if current else {}
+    running = {process.name: process.argv[1:] for process in status.processes(layout.status)}
     return [each.name for each in wanted if running.get(each.name, []) != list(each.argv[1:])]
 
 
 def stale(layout: Layout) -> list[status.ProcessStatus]:
     """The services that have read a file which has changed since, or wait to be started again after an error."""
-    current = status.read(layout.status) if supervisor_pid(layout) else None
 
     def is_stale(process: status.ProcessStatus) -> bool:
         files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
         return process.state == "backoff" or any(size(one) and one.stat().st_mtime > process.since for one in files)
 
-    return [process for process in current.processes if is_stale(process)] if current else []
+    return (
+        [process for process in status.processes(layout.status) if is_stale(process)] if supervisor_pid(layout) else []
+    )
 
 
 def restart_readers(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
     """Stops the services that use one of these files; the supervisor restarts them, and they read the new file. The CRI
     shim reads its own each time it needs it.
     """
-    current = status.read(layout.status)
-    if current is None or not supervisor_pid(layout):
-        return []
+    services = [p for p in status.processes(layout.status) if p.name != "cri_shim"] if supervisor_pid(layout) else []
     paths = [f"={layout.kubeconfigs / name}" for name in kubeconfigs]
-    readers = [p for p in current.processes if any(flag.endswith(path) for flag in p.argv for path in paths)]
-    readers = [p for p in readers if p.name != "cri_shim"]
+    readers = [p for p in services if any(flag.endswith(path) for flag in p.argv for path in paths)]
     for process in readers:
         if status.is_running(process.pid, process.argv):
             os.kill(process.pid, signal.SIGTERM)

@@ -95,17 +95,13 @@ def master_settings(learned: ClusterSettings, keys: SharedKeys) -> ClusterSettin
     )
 
 
-async def leave(layout: Layout) -> str:
+async def leave(wanted: ClusterSettings, layout: Layout) -> str:
     """Before this host's services stop for good: take its member out of the store, if other masters go on.
 
     Returns a sentence about it; "" on a worker, and where the store ends with this master. Raises SettingsError where
     the others could not go on.
     """
-    try:
-        wanted = settings.load(layout.settings)
-    except SettingsError:
-        return ""
-    if wanted is None or wanted.role != "control-plane":
+    if wanted.role != "control-plane":
         return ""
     if wanted.etcd_servers:
         return "the store outside goes on without this master"
@@ -122,11 +118,8 @@ async def leave(layout: Layout) -> str:
     return "the other masters go on without this one"
 
 
-async def forget_node(layout: Layout) -> None:
+async def forget_node(wanted: ClusterSettings, layout: Layout) -> None:
     """Delete this host's Node object and version, by another master: our own apiserver has ended."""
-    wanted = settings.load(layout.settings)
-    if wanted is None:
-        return
     try:
         async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
             await versions.forget(client, wanted.node_name)

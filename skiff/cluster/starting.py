@@ -91,9 +91,8 @@ async def prepare(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Sa
 
 def check_ports(wanted: ClusterSettings, layout: Layout) -> None:
     """Raises SettingsError if somebody else uses one of our ports."""
-    earlier = status.read(layout.status)
     # A killed supervisor leaves its services running; the next one adopts them.
-    are_ours = earlier is not None and any(status.is_running(p.pid, p.argv) for p in earlier.processes)
+    are_ours = any(status.is_running(p.pid, p.argv) for p in status.processes(layout.status))
     if not are_ours and (problem := launch.taken_ports(wanted)):
         raise SettingsError(problem)
 

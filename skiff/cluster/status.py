@@ -38,6 +38,10 @@ def read(path: Path) -> ClusterStatus | None:
         return None
 
 
+def processes(path: Path) -> list[ProcessStatus]:
+    return found.processes if (found := read(path)) else []
+
+
 def note(path: Path, content: object) -> None:
     """Writes it as JSON; readers find the old content or the new."""
     part = path.with_suffix(".part")

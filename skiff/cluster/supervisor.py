@@ -51,9 +51,7 @@ class Supervisor:
         self._prober = prober
         self._stopping = asyncio.Event()
         self._ready = {process.name: asyncio.Event() for process in processes}
-        earlier = status.read(layout.status)
-        running = [p for p in earlier.processes if status.is_running(p.pid, p.argv)] if earlier else []
-        self._adoptable = {p.name: p for p in running}
+        self._adoptable = {p.name: p for p in status.processes(layout.status) if status.is_running(p.pid, p.argv)}
         self.status = status.ClusterStatus(
             supervisor_pid=os.getpid(),
             started=clock.now(),

@@ -28,10 +28,7 @@ TABLES = (
 def end_services(layout: Layout) -> None:
     """Ends services that a killed supervisor has left, and what services leave running."""
     end_http_proxy(layout)
-    current = status.read(layout.status)
-    if current is None:
-        return
-    for process in reversed(current.processes):
+    for process in reversed(status.processes(layout.status)):
         if status.is_running(process.pid, process.argv):
             asyncio.run(end_foreign(process.pid, PATIENCE_SECONDS))
 
@@ -78,15 +75,9 @@ def remove_cgroups(layout: Layout, root: Path = CGROUPS) -> None:
 
 
 def shims_of(layout: Layout) -> list[int]:
-    marks, found = (str(layout.containerd_state), str(layout.containerd_socket)), []
-    for folder in Path("/proc").iterdir():
-        if not folder.name.isdigit():
-            continue
-        with contextlib.suppress(OSError):
-            arguments = (folder / "cmdline").read_bytes().decode("utf-8", "replace").split("\0")
-            if "containerd-shim" in arguments[0] and any(a in marks for a in arguments):
-                found.append(int(folder.name))
-    return found
+    marks = {str(layout.containerd_state), str(layout.containerd_socket)}
+    lines = ((int(name), status.command_line(int(name))) for name in os.listdir("/proc") if name.isdigit())
+    return [pid for pid, words in lines if marks.intersection(words) and "containerd-shim" in words[0]]
 
 
 def ask_to_end(pids: Sequence[int], seconds: float) -> None:

@@ -41,8 +41,7 @@ class Upgrade:
     def __init__(self, planned: Sequence[Process], layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
         self._planned = {each.name: each.argv for each in sorted(planned, key=lambda each: each.name == LAST)}
         self._layout, self._clock, self._say = layout, clock, say
-        current = status.read(layout.status)
-        self._before: Commands = {p.name: tuple(p.argv) for p in current.processes} if current else {}
+        self._before: Commands = {p.name: tuple(p.argv) for p in status.processes(layout.status)}
         # After an interrupted upgrade the supervisor is of this version; the services that are left tell the other.
         ours = [self._before.get(each.name, each.argv)[0] for each in planned if each.argv[0] == sys.executable]
         earlier = next((python for python in ours if python != sys.executable), sys.executable)
@@ -114,8 +113,7 @@ class Upgrade:
         raise SettingsError(f"{name} does not get ready; {launch.end_of_log(self._layout, name)}")
 
     def _find(self, name: str) -> ProcessStatus | None:
-        current = status.read(self._layout.status)
-        return next((p for p in current.processes if p.name == name), None) if current else None
+        return next((p for p in status.processes(self._layout.status) if p.name == name), None)
 
     async def _go_back(self, waiting: dict[str, Sequence[str]]) -> None:
         """Restores the earlier services, the last changed first. If one does not get ready, the others still return."""

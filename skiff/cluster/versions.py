@@ -45,8 +45,7 @@ def _sources() -> Iterator[Path]:
 def of_services(layout: Layout) -> str:
     """The version that the services here run; "" if they run several, or one that was changed since they started."""
     changed = max(path.stat().st_mtime for path in _sources())
-    current = status.read(layout.status)
-    ours = [each for each in current.processes if each.argv[1:2] == ["-m"]] if current else []
+    ours = [each for each in status.processes(layout.status) if each.argv[1:2] == ["-m"]]
     are_new = [each.argv[0] == sys.executable and each.since > changed for each in ours]
     return own() if ours and all(are_new) else ""
 

@@ -50,14 +50,14 @@ def remove(layout: Layout, yes: bool) -> None:
         click.echo(f"There is no cluster in {layout.state}.")
         return
     _ask(layout, yes)
-    clock = SystemClock()
+    wanted, clock = _readable_settings(layout), SystemClock()
     progress = Progress(clock)
-    said = asyncio.run(masters.leave(layout))
+    said = asyncio.run(masters.leave(wanted, layout)) if wanted else ""
     if said:
         progress.say(said)
     _end(layout, clock, progress, grace_seconds=0)
-    if said:
-        asyncio.run(masters.forget_node(layout))
+    if wanted and said:
+        asyncio.run(masters.forget_node(wanted, layout))
     with contextlib.suppress(settings.SettingsError, OSError):
         boot.uninstall(layout)
     with contextlib.suppress(KubeConfigError):  # the file is removed next, whatever it contains
@@ -69,6 +69,13 @@ def remove(layout: Layout, yes: bool) -> None:
     progress.say("state, network and context are removed")
     if layout.state.exists() and any(layout.state.iterdir()):
         progress.say(f"other files in {layout.state} stay")
+
+
+def _readable_settings(layout: Layout) -> settings.ClusterSettings | None:
+    try:
+        return settings.load(layout.settings)
+    except settings.SettingsError:
+        return None
 
 
 def _is_there(layout: Layout) -> bool:
@@ -97,10 +104,7 @@ def belongings(layout: Layout) -> list[str]:
     """One line for each kind of thing that will be deleted. If the settings cannot be read, only the lines that need
     them are missing.
     """
-    try:
-        wanted = settings.load(layout.settings)
-    except settings.SettingsError:
-        wanted = None
+    wanted = _readable_settings(layout)
     lines = [_cluster(wanted, layout)]
     volumes = [path for path in (layout.kubelet / "node-folders").glob("*") if path.is_dir()]
     if volumes:
@@ -143,16 +147,12 @@ def _end(layout: Layout, clock: Clock, progress: Progress, grace_seconds: float)
         stop(f"the supervisor did not end; see {layout.log_of('supervisor')}")
     teardown.end_services(layout)
     progress.say("services have ended")
-    with contextlib.suppress(settings.SettingsError):
-        wanted = settings.load(layout.settings)
-        if wanted is not None and wanted.container_runtime == "docker":
-            # Without grace the cluster is being deleted, so the pods' containers are deleted, too.
-            ending = end_docker_containers(
-                wanted.docker_socket, str(layout.shim), grace_seconds, remove=not grace_seconds
-            )
-            try:
-                asyncio.run(ending)
-            except RpcError as error:
-                progress.say(f"the pods' containers stay: {error.message}")
+    if (wanted := _readable_settings(layout)) and wanted.container_runtime == "docker":
+        # Without grace the cluster is being deleted, so the pods' containers are deleted, too.
+        ending = end_docker_containers(wanted.docker_socket, str(layout.shim), grace_seconds, remove=not grace_seconds)
+        try:
+            asyncio.run(ending)
+        except RpcError as error:
+            progress.say(f"the pods' containers stay: {error.message}")
     teardown.end_containers(layout, grace_seconds)
     progress.say("containers have ended")

@@ -95,6 +95,8 @@ class DockerOutput:
         """Opens the log. Raises OSError."""
         self._log.open()
 
+    reopen_log = open
+
     def follow(self) -> None:
         """Continues after the last line that is in the log."""
         self._copying = tasks.spawn(self._copy(self._copied_until()), f"output of {self._id[:12]}")
@@ -134,9 +136,6 @@ class DockerOutput:
     def _append(self, found: list[tuple[str, bytes]], since: int) -> None:
         entries = ((name, *stamped(entry)) for name, entry in found)
         self._log.append(b"".join(log_line(name, at, text) for name, at, text in entries if at > since))
-
-    def reopen_log(self) -> None:
-        self._log.open()
 
     async def wait_drained(self) -> None:
         """Returns when all output of the ended container is in the log."""

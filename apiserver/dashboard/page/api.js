@@ -6,7 +6,7 @@ const KEY = "skiff-dashboard-key"; // useless without a cookie that no script ca
 
 // On a node, each new or deleted pod changes the network interfaces, and browsers then abort all requests: repeat reads.
 const AGAIN_MS = 300, TRIES = 5;
-const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
+export const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 export const TABLE = "application/json;as=Table;v=v1;g=meta.k8s.io,application/json";
 

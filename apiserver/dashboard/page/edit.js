@@ -13,9 +13,8 @@ const STRICT = "fieldValidation=Strict&fieldManager=dashboard";
 
 /** The objects in a text. Raises Error that says where the YAML is wrong, or which document is not an object. */
 export function read(library, text) {
-  const documents = library.parseAllDocuments(text);
   const objects = [];
-  for (const [index, one] of documents.entries()) {
+  for (const [index, one] of library.parseAllDocuments(text).entries()) {
     if (one.errors.length) throw new Error(one.errors[0].message);
     const object = one.toJS();
     if (object === null) continue;

@@ -12,6 +12,13 @@ export const timeOf = (event) =>
 const countOf = (event) => event.series?.count ?? event.count ?? 1;
 export const newestFirst = (events) => [...events].sort((a, b) => (timeOf(a) < timeOf(b) ? 1 : -1));
 
+/** The object that an event is about; a link if the cluster has its kind. */
+export function Involved({ event, size }) {
+  const { kind, apiVersion = "v1", namespace, name } = event.involvedObject;
+  const known = byKind(apiVersion, kind);
+  return known ? html`<${Anchor} size=${size} href=${link(placeOf(known, namespace, name))}>${kind} ${name}<//>` : `${kind} ${name}`;
+}
+
 /** `about` adds the object that each event is about. */
 export function EventTable({ events, about = false }) {
   const now = useNow();
@@ -23,19 +30,13 @@ export function EventTable({ events, about = false }) {
           ${about && html`<${Table.Th} w="28%">Object<//>`}<${Table.Th}>Message<//>
         <//><//>
         <${Table.Tbody}>
-          ${events.slice(0, SHOWN).map((event) => {
-            const { kind, apiVersion = "v1", namespace, name } = event.involvedObject;
-            const known = byKind(apiVersion, kind);
-            const count = countOf(event);
-            return html`<${Table.Tr} key=${event.metadata.uid}>
+          ${events.slice(0, SHOWN).map((event) => html`
+            <${Table.Tr} key=${event.metadata.uid}>
               <${Table.Td} c="dimmed" title=${timeOf(event)}>${age(timeOf(event), now)}<//>
               <${Table.Td}><${Badge} tt="none" fw=${500} variant="light" color=${event.type === "Warning" ? "red" : "gray"}>${event.reason}<//><//>
-              ${about && html`<${Table.Td}><${Text} size="sm" className="clip" maw=${320} title=${name}>${known
-                ? html`<${Anchor} size="sm" href=${link(placeOf(known, namespace, name))}>${kind} ${name}<//>`
-                : `${kind} ${name}`}<//><//>`}
-              <${Table.Td} style=${{ overflowWrap: "anywhere" }}>${event.message}${count > 1 && html` <${Text} span size="xs" c="dimmed">× ${count}<//>`}<//>
-            <//>`;
-          })}
+              ${about && html`<${Table.Td}><${Text} size="sm" className="clip" maw=${320} title=${event.involvedObject.name}><${Involved} event=${event} size="sm" /><//><//>`}
+              <${Table.Td} style=${{ overflowWrap: "anywhere" }}>${event.message}${countOf(event) > 1 && html` <${Text} span size="xs" c="dimmed">× ${countOf(event)}<//>`}<//>
+            <//>`)}
         <//>
       <//>
     <//>

@@ -1,16 +1,11 @@
 // Lists that follow the cluster: one list, then a watch, again after a lost connection. Nothing runs in hidden tabs.
 import { useEffect, useMemo, useState, useSyncExternalStore } from "./libraries/core.js";
-import { ApiError, TABLE, get, send, socket } from "./api.js";
+import { ApiError, TABLE, get, pause, send, socket } from "./api.js";
 import { useRoute } from "./route.js";
 
 const PAGE = 500; // the first rows are shown while the rest is on its way
 const GATHER_MS = 150; // changes are shown together
 const HIDDEN_MS = 20_000;
-const pause = (ms, signal) =>
-  new Promise((resolve) => {
-    const timer = setTimeout(resolve, ms);
-    signal.addEventListener("abort", () => (clearTimeout(timer), resolve()));
-  });
 const withQuery = (path, more) => path + (path.includes("?") ? "&" : "?") + new URLSearchParams(more);
 
 /** `state` is {items, columns, loading, error, connected}; a new object after each change. */
@@ -37,7 +32,7 @@ class LiveList {
   start() {
     this.onVisibility = () => {
       clearTimeout(this.hiding);
-      if (document.hidden) this.hiding = setTimeout(() => this.halt(), HIDDEN_MS);
+      if (document.hidden) this.hiding = setTimeout(() => this.work.abort(), HIDDEN_MS);
       else if (this.work.signal.aborted) this.go();
     };
     document.addEventListener("visibilitychange", this.onVisibility);
@@ -49,14 +44,10 @@ class LiveList {
     this.follow(this.work.signal);
   }
 
-  halt() {
-    this.work.abort();
-  }
-
   stop() {
     document.removeEventListener("visibilitychange", this.onVisibility);
     clearTimeout(this.hiding);
-    this.halt();
+    this.work.abort();
   }
 
   publish(changes) {
@@ -91,7 +82,7 @@ class LiveList {
         this.publish({ connected: false }); // what was never read is still loading, not empty
         wait = Math.min(wait * 2, 10_000);
       }
-      await pause(wait * (0.5 + Math.random()), signal);
+      await pause(wait * (0.5 + Math.random()));
     }
   }
 
@@ -137,8 +128,8 @@ class LiveList {
 const uid = (item) => (item.object ?? item).metadata.uid;
 
 /** The lines of an answer as they arrive. Browsers allow six such connections at a time, so each page uses at most one. */
-export async function* streamed(path, signal, headers = { Accept: TABLE }) {
-  const reader = (await send(path, { signal, headers })).body.pipeThrough(new TextDecoderStream()).getReader();
+async function* streamed(path, signal) {
+  const reader = (await send(path, { signal, headers: { Accept: TABLE } })).body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   for (;;) {
     const { done, value } = await reader.read();
@@ -194,7 +185,7 @@ export function usePolled(ask, ms, about) {
     (async () => {
       while (!work.signal.aborted) {
         if (!document.hidden) await ask(work.signal).then(setAnswer, () => {});
-        await pause(ms, work.signal);
+        await pause(ms);
       }
     })();
     return () => work.abort();

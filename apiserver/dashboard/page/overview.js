@@ -3,8 +3,8 @@ import {
   Alert, Anchor, Badge, Card, Group, IconCheck, RingProgress, SimpleGrid, Stack, Table, Text, ThemeIcon, Title, useMemo,
 } from "./libraries/core.js";
 import { html } from "./html.js";
-import { newestFirst, timeOf } from "./events.js";
-import { byKind, kindOf, placeOf } from "./kinds.js";
+import { Involved, newestFirst, timeOf } from "./events.js";
+import { kindOf, placeOf } from "./kinds.js";
 import { Lost } from "./list.js";
 import { useNow, useObjects, useTable } from "./live.js";
 import { link, useRoute } from "./route.js";
@@ -54,17 +54,13 @@ function Attention({ rows, lists }) {
 
 function Latest({ events }) {
   const now = useNow();
-  return html`<${Table} verticalSpacing=${6}><${Table.Tbody}>${events.map((event) => {
-    const { kind, apiVersion = "v1", namespace, name } = event.involvedObject;
-    const known = byKind(apiVersion, kind);
-    return html`<${Table.Tr} key=${event.metadata.uid}>
+  return html`<${Table} verticalSpacing=${6}><${Table.Tbody}>${events.map((event) => html`
+    <${Table.Tr} key=${event.metadata.uid}>
       <${Table.Td} pl=${0}>
         <${Text} size="sm" lineClamp=${2}>${event.message}<//>
-        <${Text} size="xs" c="dimmed" className="clip" maw="60vw">${kind}${" "}
-          ${known ? html`<${Anchor} size="xs" href=${link(placeOf(known, namespace, name))}>${name}<//>` : name}, ${age(timeOf(event), now)} ago<//><//>
+        <${Text} size="xs" c="dimmed" className="clip" maw="60vw"><${Involved} event=${event} size="xs" />, ${age(timeOf(event), now)} ago<//><//>
       <${Table.Td} ta="right" pr=${0} w=${150}><${Badge} maw=${150} tt="none" fw=${500} variant="light" color=${event.type === "Warning" ? "red" : "gray"}>${event.reason}<//><//>
-    <//>`;
-  })}<//><//>`;
+    <//>`)}<//><//>`;
 }
 
 /** Objects with problems, the most serious kinds first. */

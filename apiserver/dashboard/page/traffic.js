@@ -25,11 +25,7 @@ const base = (about) => about.replace(/\/(status|binding|scale|eviction)$/, "");
 
 /** Plays notes with `onNote`; `speed` 1 is live, 0.1 shows a burst ten times slower, 0 stops. */
 class Player {
-  constructor() {
-    this.queue = [];
-    this.speed = 1;
-    this.onNote = () => {};
-  }
+  queue = [];
 
   add(notes) {
     if (!this.speed) return;

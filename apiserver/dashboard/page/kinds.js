@@ -57,7 +57,7 @@ export async function discover() {
     for (const { version, resources } of group.versions) {
       for (const one of resources ?? []) {
         const id = name ? `${name}/${one.resource}` : one.resource;
-        if (kinds.has(id) || !one.verbs.includes("list")) continue; // the preferred version comes first
+        if (kinds.has(id) || !one.verbs?.includes("list")) continue; // the preferred version comes first; some have only subresources
         kinds.set(id, {
           id, group: name, version,
           plural: one.resource,

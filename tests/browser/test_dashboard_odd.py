@@ -1,0 +1,68 @@
+"""The dashboard with odd objects, few rights and changing users; and that it writes what the user means."""
+
+from __future__ import annotations
+
+from playwright.sync_api import Page, Route, expect
+
+from apiserver.discovery.serve import from_legacy
+from tests.browser.conftest import PATIENCE_MS, RBAC, Shop, log_in
+from tests.integration.cluster_parts import caught_up
+
+expect.set_options(timeout=PATIENCE_MS)
+
+MAPS = "/api/v1/namespaces/shop/configmaps"
+
+
+def bind(shop: Shop, account: str, role: str) -> None:
+    """Makes an account that has a ClusterRole in the namespace `shop`."""
+    shop.create("/api/v1/namespaces/shop/serviceaccounts", account)
+    reference = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role}
+    subjects = [{"kind": "ServiceAccount", "name": account, "namespace": "shop"}]
+    shop.create(f"{RBAC}/namespaces/shop/rolebindings", account, roleRef=reference, subjects=subjects)
+    caught_up(shop.api)
+
+
+def log_in_as_admin(page: Page, shop: Shop, name: str, place: str) -> None:
+    page.goto(f"/ui/{place}")
+    page.get_by_label("Token").fill(shop.admin_token(name))
+    page.get_by_role("button", name="Log in").click()
+
+
+def apply(page: Page, text: str) -> None:
+    editor = page.get_by_label("YAML", exact=True)
+    editor.press("Control+a")
+    paste = """(editor, text) => {
+        const clipboardData = new DataTransfer();
+        clipboardData.setData("text/plain", text);
+        editor.dispatchEvent(new ClipboardEvent("paste", { clipboardData, bubbles: true }));
+    }"""
+    editor.evaluate(paste, text)
+    page.get_by_role("button", name="Apply").click()
+    expect(page.get_by_role("status")).to_contain_text("created")
+
+
+def change_the_label(page: Page) -> None:
+    """Edits the object whose YAML is shown, and leaves all but its label `edited` alone."""
+    page.get_by_role("button", name="Edit").click()
+    page.get_by_role("button", name="Cancel").wait_for()
+    page.locator(".cm-line", has_text="edited: never").click()
+    page.keyboard.press("End")
+    page.keyboard.type("theless")
+    page.get_by_role("button", name="Review").click()
+    page.get_by_role("button", name="Save").click()
+    expect(page.get_by_role("button", name="Edit")).to_be_visible()
+
+
+def test_a_group_that_has_only_subresources(page: Page, shop: Shop) -> None:
+    """Such as that of custom metrics: each metric is a subresource."""
+
+    def add_group(route: Route) -> None:
+        found = route.fetch().json()
+        metrics = {"resources": [{"name": "pods/requests", "kind": "MetricValueList", "verbs": ["get"]}]}
+        name = "custom.metrics.k8s.io"
+        found["items"].append({"metadata": {"name": name}, "versions": [from_legacy(name, "v1beta1", metrics)]})
+        route.fulfill(json=found)
+
+    page.route("**/apis", add_group)
+    log_in(page, shop, "viewer", "#!/pods?namespace=shop")
+    expect(page.get_by_role("link", name="shop-web")).to_be_visible()

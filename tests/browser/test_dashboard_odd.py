@@ -66,3 +66,17 @@ def test_a_group_that_has_only_subresources(page: Page, shop: Shop) -> None:
     page.route("**/apis", add_group)
     log_in(page, shop, "viewer", "#!/pods?namespace=shop")
     expect(page.get_by_role("link", name="shop-web")).to_be_visible()
+
+
+def test_who_may_list_but_not_watch_sees_the_objects_and_their_changes(page: Page, shop: Shop) -> None:
+    rules = [{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["get", "list"]}]
+    shop.create(f"{RBAC}/clusterroles", "lister", rules=rules)
+    bind(shop, "lister", "lister")
+    with page.expect_response(lambda answer: "watch=1" in answer.url and answer.status == 403):
+        log_in(page, shop, "lister", "#!/configmaps?namespace=shop")
+    shop.create(MAPS, "listed", data={"season": "spring"})
+    page.get_by_role("link", name="listed").click()
+    expect(page.get_by_text("spring")).to_be_visible()
+    shop.patch(f"{MAPS}/listed", {"data": {"season": "summer"}})
+    expect(page.get_by_text("summer")).to_be_visible()
+    expect(page.get_by_role("status")).to_have_count(0)  # the connection is not lost

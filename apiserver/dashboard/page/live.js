@@ -6,6 +6,7 @@ import { useRoute } from "./route.js";
 const PAGE = 500; // the first rows are shown while the rest is on its way
 const GATHER_MS = 150; // changes are shown together
 const HIDDEN_MS = 20_000;
+const FIRST_WAIT_MS = 250, LAST_WAIT_MS = 10_000; // between two lists
 const withQuery = (path, more) => path + (path.includes("?") ? "&" : "?") + new URLSearchParams(more);
 
 /** `state` is {items, columns, loading, error, connected}; a new object after each change. */
@@ -63,13 +64,15 @@ class LiveList {
   }
 
   async follow(signal) {
-    let wait = 500;
+    let wait = FIRST_WAIT_MS;
     while (!signal.aborted) {
       try {
         let version = await this.list(signal);
-        wait = 500;
         if (this.at) return;
-        while (version && !signal.aborted) version = await this.watch(version, signal);
+        const listed = Date.now();
+        // The next list tells why a watch has failed. Who may list but not watch goes on with lists alone.
+        while (version && !signal.aborted) version = await this.watch(version, signal).catch(() => null);
+        if (Date.now() - listed > LAST_WAIT_MS) wait = FIRST_WAIT_MS;
       } catch (error) {
         if (signal.aborted) return;
         if (this.at && error.status === 410)
@@ -80,8 +83,8 @@ class LiveList {
           return;
         }
         this.publish({ connected: false }); // what was never read is still loading, not empty
-        wait = Math.min(wait * 2, 10_000);
       }
+      wait = Math.min(wait * 2, LAST_WAIT_MS);
       await pause(wait * (0.5 + Math.random()));
     }
   }

@@ -80,3 +80,24 @@ def test_who_may_list_but_not_watch_sees_the_objects_and_their_changes(page: Pag
     shop.patch(f"{MAPS}/listed", {"data": {"season": "summer"}})
     expect(page.get_by_text("summer")).to_be_visible()
     expect(page.get_by_role("status")).to_have_count(0)  # the connection is not lost
+
+
+def test_the_next_user_has_own_rights(page: Page, shop: Shop) -> None:
+    with page.expect_response(lambda answer: '"delete"' in (answer.request.post_data or "")):
+        log_in(page, shop, "viewer", "#!/pods/shop/shop-web")
+    page.get_by_role("button", name="Account").click()
+    page.get_by_role("menuitem", name="Log out").click()
+    page.get_by_label("Token").fill(shop.token("owner"))
+    page.get_by_role("button", name="Log in").click()
+    expect(page.get_by_role("button", name="Actions")).to_be_visible()
+
+
+def test_a_question_about_rights_that_was_dropped_is_asked_again(page: Page, shop: Shop) -> None:
+    page.route("**/selfsubjectaccessreviews", lambda route: route.abort("connectionreset"))
+    with page.expect_event("requestfailed", lambda request: '"update"' in (request.post_data or "")):
+        log_in(page, shop, "owner", "#!/pods/shop/shop-web?tab=yaml")
+    page.unroute("**/selfsubjectaccessreviews")
+    page.get_by_role("tab", name="Summary").click()
+    expect(page.get_by_text("About", exact=True)).to_be_visible()
+    page.get_by_role("tab", name="YAML").click()
+    expect(page.get_by_role("button", name="Edit")).to_be_visible()

@@ -92,6 +92,7 @@ export async function logIn(token) {
   const body = await answer.json();
   if (!answer.ok) throw new ApiError(answer.status, body.message);
   localStorage.setItem(KEY, body.key);
+  rights.clear();
   const user = await whoAmI();
   if (user) return user;
   await logOut();
@@ -105,7 +106,7 @@ export async function logOut() {
 
 export const hasSession = () => Boolean(key());
 
-/** Whether the user has a right. Answers are cached as long as the page is open. */
+/** Whether the user has a right. Answers are cached until the next login; failures are not. */
 const rights = new Map();
 export function may(verb, { group = "", resource, subresource = "", namespace = "", name = "" }) {
   const attributes = { verb, group, resource, subresource, namespace, name };
@@ -113,7 +114,7 @@ export function may(verb, { group = "", resource, subresource = "", namespace = 
   if (!rights.has(asked)) {
     const review = { kind: "SelfSubjectAccessReview", spec: { resourceAttributes: attributes } };
     const answer = write("POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", review);
-    rights.set(asked, answer.then((found) => found.status.allowed, () => false));
+    rights.set(asked, answer.then((found) => found.status.allowed, () => (rights.delete(asked), false)));
   }
   return rights.get(asked);
 }

@@ -101,3 +101,28 @@ def test_a_question_about_rights_that_was_dropped_is_asked_again(page: Page, sho
     expect(page.get_by_text("About", exact=True)).to_be_visible()
     page.get_by_role("tab", name="YAML").click()
     expect(page.get_by_role("button", name="Edit")).to_be_visible()
+
+
+def test_modes_and_merges_mean_what_they_mean_to_kubectl(page: Page, shop: Shop) -> None:
+    log_in(page, shop, "owner", "#!/create?namespace=shop")
+    text = """
+apiVersion: v1
+kind: Pod
+metadata:
+  name: modes
+  labels: &labels {app: modes, since: 2026-01-01}
+  annotations: {<<: *labels, at: 12:30, answer: "yes", mask: "0022"}
+spec:
+  containers: [{name: web, image: "web:1", args: [.]}]
+  volumes: [{name: key, secret: {secretName: key, defaultMode: 0400}}]
+"""
+    apply(page, text)
+    pod = shop.api.get("/api/v1/namespaces/shop/pods/modes").json()
+    assert pod["spec"]["volumes"][0]["secret"]["defaultMode"] == 0o400
+    assert pod["spec"]["containers"][0]["args"] == ["."]
+    own = {"at": "12:30", "answer": "yes", "mask": "0022"}
+    assert pod["metadata"]["annotations"] == {"app": "modes", "since": "2026-01-01", **own}
+    page.get_by_role("status").get_by_role("link", name="modes").click()
+    page.get_by_role("tab", name="YAML").click()
+    expect(page.get_by_label("YAML", exact=True).last).to_contain_text('answer: "yes"')  # people copy it to files
+    shop.api.delete("/api/v1/namespaces/shop/pods/modes")

@@ -7,14 +7,14 @@ import { useRights } from "./actions.js";
 import { html } from "./html.js";
 import { byKind, discover, pathOf, placeOf } from "./kinds.js";
 import { link, useRoute } from "./route.js";
-import { Editor, YamlView, plain, useEditor } from "./yaml.js";
+import { Editor, READING, WRITING, YamlView, plain, useEditor } from "./yaml.js";
 
 const STRICT = "fieldValidation=Strict&fieldManager=dashboard";
 
 /** The objects in a text. Raises Error that says where the YAML is wrong, or which document is not an object. */
 export function read(library, text) {
   const objects = [];
-  for (const [index, one] of library.parseAllDocuments(text).entries()) {
+  for (const [index, one] of library.parseAllDocuments(text, READING).entries()) {
     if (one.errors.length) throw new Error(one.errors[0].message);
     const object = one.toJS();
     if (object === null) continue;
@@ -31,7 +31,7 @@ const Problem = ({ error }) =>
 function Change({ kind, object, library, onDone }) {
   // The text stays when the object changes in the cluster; the server then refuses to store the text.
   const [{ before, path }] = useState(() => ({
-    before: library.stringify(plain(kind, object, { secrets: true }), { lineWidth: 0 }),
+    before: library.stringify(plain(kind, object, { secrets: true }), WRITING),
     path: pathOf(kind, object.metadata.namespace, object.metadata.name),
   }));
   const [text, setText] = useState(before);
@@ -44,7 +44,7 @@ function Change({ kind, object, library, onDone }) {
     try {
       const [sent] = read(library, text);
       const answer = await write("PUT", `${path}?${STRICT}${isTrial ? "&dryRun=All" : ""}`, sent);
-      if (isTrial) return setAfter(library.stringify(plain(kind, answer, { secrets: true }), { lineWidth: 0 }));
+      if (isTrial) return setAfter(library.stringify(plain(kind, answer, { secrets: true }), WRITING));
       notifications.show({ color: "teal", message: `${kind.kind} ${object.metadata.name} is changed.` });
       onDone();
     } catch (problem) {

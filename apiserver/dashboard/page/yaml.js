@@ -9,6 +9,11 @@ export function useEditor() {
   return editor;
 }
 
+// Kubernetes reads YAML 1.1, the library 1.2. In 1.1, `<<` merges, `yes` is no text, and a mode such as 0644 is octal.
+const OCTAL = { tag: "tag:yaml.org,2002:int", default: true, test: /^[-+]?0[0-7]+$/, resolve: (text) => parseInt(text, 8) };
+export const READING = { merge: true, customTags: (tags) => [OCTAL, ...tags] };
+export const WRITING = { lineWidth: 0, compat: "yaml-1.1" };
+
 /** Dark and light, from the library's colours. */
 function look({ EditorView, HighlightStyle, syntaxHighlighting, tags }, dark) {
   const colour = (name) => `var(--mantine-color-${name}-${dark ? 4 : 8})`;
@@ -72,7 +77,7 @@ export function YamlView({ kind, object, children }) {
   const [fields, setFields] = useState(false);
   const [secrets, setSecrets] = useState(false);
   if (!library) return html`<${Loader} size="sm" />`;
-  const text = library.stringify(plain(kind, object, { fields, secrets }), { lineWidth: 0 });
+  const text = library.stringify(plain(kind, object, { fields, secrets }), WRITING);
   return html`
     <${Stack} gap="sm">
       <${Group}>

@@ -126,3 +126,11 @@ spec:
     page.get_by_role("tab", name="YAML").click()
     expect(page.get_by_label("YAML", exact=True).last).to_contain_text('answer: "yes"')  # people copy it to files
     shop.api.delete("/api/v1/namespaces/shop/pods/modes")
+
+
+def test_an_edit_keeps_texts_as_they_are(page: Page, shop: Shop) -> None:
+    data = {"colours": "\x1b[32mThe first line of a greeting, in green\n \nand its last", "blank": " \n"}
+    shop.create(MAPS, "texts", metadata={"name": "texts", "labels": {"edited": "never"}}, data=data)
+    log_in(page, shop, "owner", "#!/configmaps/shop/texts?tab=yaml")
+    change_the_label(page)
+    assert shop.api.get(f"{MAPS}/texts").json()["data"] == data

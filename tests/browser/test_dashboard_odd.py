@@ -6,6 +6,15 @@ from playwright.sync_api import Page, Route, expect
 
 from apiserver.discovery.serve import from_legacy
 from tests.browser.conftest import PATIENCE_MS, RBAC, Shop, log_in
+from tests.integration.apiserver.custom_kinds import (
+    DEFINITIONS,
+    collection,
+    crontab,
+    definition,
+    establish,
+    version,
+    wait_until_gone,
+)
 from tests.integration.cluster_parts import caught_up
 
 expect.set_options(timeout=PATIENCE_MS)
@@ -134,3 +143,16 @@ def test_an_edit_keeps_texts_as_they_are(page: Page, shop: Shop) -> None:
     log_in(page, shop, "owner", "#!/configmaps/shop/texts?tab=yaml")
     change_the_label(page)
     assert shop.api.get(f"{MAPS}/texts").json()["data"] == data
+
+
+def test_an_edit_keeps_large_numbers_as_they_are(page: Page, shop: Shop) -> None:
+    anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    group = establish(shop.api, definition(version() | {"schema": anything, "selectableFields": []}))
+    spec = {"channel": 1234567890123456789, "share": 0.12345678901234566, "small": 3}
+    meta = {"name": "large", "labels": {"edited": "never"}}
+    shop.create(collection(group, "shop"), "large", **crontab(group, "large") | {"metadata": meta, "spec": spec})
+    log_in_as_admin(page, shop, "dashboard-admin-numbers", f"#!/{group}/crontabs/shop/large?tab=yaml")
+    change_the_label(page)
+    assert shop.api.get(f"{collection(group, 'shop')}/large").json()["spec"] == spec
+    shop.api.delete(f"{DEFINITIONS}/crontabs.{group}")
+    wait_until_gone(shop.api, f"{DEFINITIONS}/crontabs.{group}")

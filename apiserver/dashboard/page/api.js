@@ -54,12 +54,15 @@ export async function send(path, { headers = {}, ...options } = {}) {
   throw new ApiError(response.status, status.message, status.reason);
 }
 
-export const get = async (path, options) => (await send(path, options)).json();
+// The API's integers have 64 bits. A Number would round those beyond 53, and the next write would store that.
+const exact = (_, value, { source } = {}) => (/^-?\d+$/.test(source) && !Number.isSafeInteger(value) ? BigInt(source) : value);
+const digits = (_, value) => (typeof value === "bigint" ? JSON.rawJSON?.(value) ?? Number(value) : value);
+export const parse = (text) => JSON.parse(text, /[:,[]\s*-?\d{16}/.test(text) ? exact : undefined); // `exact` is slow
 
-export async function write(method, path, body, type = "application/json") {
-  const text = typeof body === "string" ? body : JSON.stringify(body);
-  return (await send(path, { method, body: text, headers: { "Content-Type": type } })).json();
-}
+export const get = async (path, options) => parse(await (await send(path, options)).text());
+
+export const write = (method, path, body, type = "application/json") =>
+  get(path, { method, body: JSON.stringify(body, digits), headers: { "Content-Type": type } });
 
 /** A WebSocket to the API; browsers cannot set headers on it, so the key is one of the protocols. */
 export function socket(path, protocols = []) {

@@ -1,6 +1,6 @@
 // Lists that follow the cluster: one list, then a watch, again after a lost connection. Nothing runs in hidden tabs.
 import { useEffect, useMemo, useState, useSyncExternalStore } from "./libraries/core.js";
-import { ApiError, TABLE, get, pause, send, socket } from "./api.js";
+import { ApiError, TABLE, get, parse, pause, send, socket } from "./api.js";
 import { useRoute } from "./route.js";
 
 const PAGE = 500; // the first rows are shown while the rest is on its way
@@ -114,7 +114,7 @@ class LiveList {
       ? streamed(withQuery(this.path, { ...query, includeObject: "Metadata" }), signal)
       : messages(withQuery(this.path, query), signal);
     for await (const line of lines) {
-      const { type, object } = JSON.parse(line);
+      const { type, object } = parse(line);
       if (type === "ERROR") return null;
       const items = this.asTable ? (object.rows ?? []) : [object];
       for (const item of items) {

@@ -11,7 +11,7 @@ export function useEditor() {
 
 // Kubernetes reads YAML 1.1, the library 1.2. In 1.1, `<<` merges, `yes` is no text, and a mode such as 0644 is octal.
 const OCTAL = { tag: "tag:yaml.org,2002:int", default: true, test: /^[-+]?0[0-7]+$/, resolve: (text) => parseInt(text, 8) };
-export const READING = { merge: true, customTags: (tags) => [OCTAL, ...tags] };
+export const READING = { merge: true, intAsBigInt: true, customTags: (tags) => [OCTAL, ...tags] };
 // The library loses spaces in a text that has nothing else, and in a quoted text that it spreads over several lines.
 const BLANK = { tag: "tag:yaml.org,2002:str", default: true, identify: (one) => typeof one === "string" && !one.trim(), stringify: ({ value }) => JSON.stringify(value) };
 export const WRITING = { lineWidth: 0, compat: "yaml-1.1", doubleQuotedMinMultiLineLength: Infinity, customTags: (tags) => [BLANK, ...tags] };

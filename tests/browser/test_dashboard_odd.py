@@ -156,3 +156,9 @@ def test_an_edit_keeps_large_numbers_as_they_are(page: Page, shop: Shop) -> None
     assert shop.api.get(f"{collection(group, 'shop')}/large").json()["spec"] == spec
     shop.api.delete(f"{DEFINITIONS}/crontabs.{group}")
     wait_until_gone(shop.api, f"{DEFINITIONS}/crontabs.{group}")
+
+
+def test_an_object_is_created_in_the_version_that_it_names(page: Page, shop: Shop) -> None:
+    log_in(page, shop, "owner", "#!/create?namespace=shop")
+    spec = "{maxReplicas: 3, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}"
+    apply(page, f"apiVersion: autoscaling/v1\nkind: HorizontalPodAutoscaler\nmetadata: {{name: old}}\nspec: {spec}")

@@ -112,7 +112,7 @@ async function apply(objects, namespace, isTrial) {
     if (!kind) throw new Error(`The cluster has no ${object.kind} of ${object.apiVersion}.`);
     if (!object.metadata?.name) throw new Error(`A ${object.kind} has no metadata.name.`);
     const place = kind.namespaced ? object.metadata.namespace ?? namespace : "";
-    const path = pathOf(kind, place, object.metadata.name);
+    const path = pathOf({ ...kind, version: object.apiVersion.split("/").at(-1) }, place, object.metadata.name);
     const exists = await get(path).then(() => true, (error) => {
       if (error.status !== 404) throw error;
       return false;

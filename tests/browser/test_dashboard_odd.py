@@ -162,3 +162,16 @@ def test_an_object_is_created_in_the_version_that_it_names(page: Page, shop: Sho
     log_in(page, shop, "owner", "#!/create?namespace=shop")
     spec = "{maxReplicas: 3, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}"
     apply(page, f"apiVersion: autoscaling/v1\nkind: HorizontalPodAutoscaler\nmetadata: {{name: old}}\nspec: {spec}")
+
+
+def test_a_custom_object_with_nothing_for_its_status(page: Page, shop: Shop) -> None:
+    anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    plain = version() | {"schema": anything, "selectableFields": [], "subresources": {}}
+    group = establish(shop.api, definition(plain))
+    shop.create(collection(group, "shop"), "empty", **crontab(group, "empty") | {"spec": None, "status": None})
+    log_in_as_admin(page, shop, "dashboard-admin-empty", f"#!/{group}/crontabs/shop/empty?tab=yaml")
+    expect(page.get_by_label("YAML", exact=True).last).to_contain_text("status: null")
+    page.get_by_role("tab", name="Summary").click()
+    expect(page.get_by_text("About", exact=True)).to_be_visible()
+    shop.api.delete(f"{DEFINITIONS}/crontabs.{group}")
+    wait_until_gone(shop.api, f"{DEFINITIONS}/crontabs.{group}")

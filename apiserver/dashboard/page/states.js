@@ -15,7 +15,7 @@ function podState(pod) {
 const counted = (ready, wanted) => (ready >= wanted ? "Ready" : `Progressing: ${ready} of ${wanted}`);
 
 export function stateOf(kind, object) {
-  const { spec = {}, status = {} } = object;
+  const [spec, status] = [object.spec ?? {}, object.status ?? {}]; // custom kinds may have null
   const conditions = Array.isArray(status.conditions) ? status.conditions : []; // custom kinds may mean something else
   if (kind.id === "pods") return podState(object);
   if (object.metadata.deletionTimestamp) return "Terminating";

@@ -43,7 +43,7 @@ const Labels = ({ of }) => html`<${Group} gap=${4}>${Object.entries(of ?? {}).ma
 const To = ({ kind, namespace, name }) => html`<${Anchor} size="sm" href=${link(placeOf(kind, namespace, name))}>${name}<//>`;
 
 function About({ object }) {
-  const { metadata, spec = {}, status = {} } = object;
+  const [metadata, spec, status] = [object.metadata, object.spec ?? {}, object.status ?? {}];
   const owner = metadata.ownerReferences?.[0];
   const ownerKind = owner && byKind(owner.apiVersion, owner.kind);
   const selector = spec.selector?.matchLabels ?? (typeof spec.selector === "object" && !spec.selector.matchExpressions ? spec.selector : null);
@@ -220,7 +220,7 @@ const OWN_PARTS = ["pods", "services", "nodes", "secrets", "configmaps", "batch/
 /** Parts of the summary that only some kinds have. */
 function Special({ kind, object }) {
   const isPast = Boolean(useRoute().query.at);
-  const { metadata, spec = {} } = object;
+  const { metadata } = object;
   const selector = selectorOf(object);
   const chosen = selector && `labelSelector=${encodeURIComponent(selector)}`;
   if (kind.id === "pods") return html`<${Containers} pod=${object} />${!isPast && html`<${Usage} path=${`namespaces/${metadata.namespace}/pods/${metadata.name}`} />`}`;

@@ -175,3 +175,14 @@ def test_a_custom_object_with_nothing_for_its_status(page: Page, shop: Shop) -> 
     expect(page.get_by_text("About", exact=True)).to_be_visible()
     shop.api.delete(f"{DEFINITIONS}/crontabs.{group}")
     wait_until_gone(shop.api, f"{DEFINITIONS}/crontabs.{group}")
+
+
+def test_a_binding_in_a_namespace_gives_no_right_to_nodes(page: Page, shop: Shop) -> None:
+    bind(shop, "mayor", "cluster-admin")
+    log_in_as_admin(page, shop, "dashboard-admin-bindings", "#!/who-may?namespace=shop")
+    rows = page.get_by_role("table").get_by_role("row")
+    for resource, count in (("pods", 1), ("nodes", 0), ("namespaces", 1)):
+        page.get_by_label("Resource").first.fill(resource[:-1])
+        page.get_by_role("option", name=resource, exact=True).click()
+        expect(rows.filter(has_text="system:masters")).to_be_visible()
+        expect(rows.filter(has_text="mayor")).to_have_count(count)

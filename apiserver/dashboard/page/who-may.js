@@ -49,7 +49,8 @@ export function WhoMay({ namespace }) {
   const resources = useMemo(() => allKinds().flatMap((kind) => [kind.id, ...kind.subresources.map((sub) => `${kind.id}/${sub}`)]).sort(), []);
   const kind = allKinds().find((one) => id === one.id || one.subresources.some((sub) => id === `${one.id}/${sub}`));
   const resource = kind.group ? id.slice(kind.group.length + 1) : id;
-  const found = granted({ verb, group: kind.group, resource, name, namespace }, { bindings: bound, roles: all });
+  const isInside = kind.namespaced || (kind.id === "namespaces" && ["", namespace].includes(name)); // a namespace is in itself
+  const found = granted({ verb, group: kind.group, resource, name, namespace: isInside ? namespace : "" }, { bindings: bound, roles: all });
   const error = [...lists, ...own].find((list) => list.error)?.error;
   return html`
     <${Stack} gap="sm">

@@ -101,9 +101,9 @@ class ServiceProtocol(HttpToolsProtocol):
         self.outbox = server_state.outbox
         self._extensions: dict[str, Any] = {}
         self._url = b""
+        #: Bytes since the last part of a body or end of a request. The parser tells of a field only when it has ended.
         self._head_bytes = 0
         self._in_head = True
-        self._has_host = False
         self._heads = Heads()
         #: The last request's head, if it may be cached.
         self._head: Head | None = None
@@ -162,8 +162,11 @@ class ServiceProtocol(HttpToolsProtocol):
                 cycle.wake()
                 self._take(cycle)
                 return
+        self._head_bytes += len(data)
         try:
             self.parser.feed_data(data)
+            if self._head_bytes > MAX_HEAD_BYTES:
+                self._refuse(431, "the request head is too large")
             if end and self._is_between and self._head is not None and self._begun == begun + 1:
                 self._heads.keep(data, end, self._head)
         except httptools.HttpParserUpgrade as upgrade:
@@ -172,7 +175,7 @@ class ServiceProtocol(HttpToolsProtocol):
         except httptools.HttpParserCallbackError:
             if self._head_bytes > MAX_HEAD_BYTES:
                 self._refuse(431, "the request head is too large")
-            elif not self._has_host:
+            elif b"host" not in dict(self.headers):
                 self._refuse(400, "the request has no Host header")
             else:
                 self._refuse(400, "the request's URL cannot be read")
@@ -227,30 +230,21 @@ class ServiceProtocol(HttpToolsProtocol):
         self._is_between = False
         self._begun += 1
         self._url = b""
-        self._head_bytes = 0
-        self._has_host = False
         self.headers = []
 
     def on_url(self, url: bytes) -> None:
         self._url += url
-        self._count(len(url))
 
     def on_header(self, name: bytes, value: bytes) -> None:
         self.headers.append((name.lower(), value))
-        self._count(len(name) + len(value))
-
-    def _count(self, size: int) -> None:
-        self._head_bytes += size
-        if self._head_bytes > MAX_HEAD_BYTES:
-            raise ValueError("request head too large")
 
     def on_headers_complete(self) -> None:
         self._in_head = False
         version = self.parser.get_http_version()
         names = {name for name, _ in self.headers}
-        self._has_host = b"host" in names
-        if not self._has_host and version == "1.1":
-            raise ValueError("no Host header")
+        self._head_bytes = len(self._url) + sum(len(name) + len(value) for name, value in self.headers)
+        if self._head_bytes > MAX_HEAD_BYTES or (b"host" not in names and version == "1.1"):
+            raise ValueError("the head is too large, or has no Host header")
         expects = b"expect" in names and any(
             name == b"expect" and value.lower() == b"100-continue" for name, value in self.headers
         )
@@ -319,6 +313,7 @@ class ServiceProtocol(HttpToolsProtocol):
             self.state.cohorts.answered(cycle.cohort)
 
     def on_body(self, body: bytes) -> None:
+        self._head_bytes = 0
         cycle = self.cycle
         if cycle is None or cycle.response_complete:
             return
@@ -329,7 +324,7 @@ class ServiceProtocol(HttpToolsProtocol):
         cycle.wake()
 
     def on_message_complete(self) -> None:
-        self._is_between = True
+        self._is_between, self._head_bytes = True, 0
         if (cycle := self.cycle) is not None:
             cycle.more_body = False
             if not cycle.response_complete:

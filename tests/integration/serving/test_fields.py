@@ -33,3 +33,8 @@ async def answer_to(request: bytes) -> bytes:
 @pytest.mark.parametrize("start", [b"GET / HTTP/1.1\r\nHost: a\r\n", CHUNKED], ids=["header", "trailer"])
 async def test_one_field_that_never_ends_is_refused(start: bytes) -> None:
     assert (await answer_to(start + b"X: " + b"x" * 2 * MAX_HEAD_BYTES)).startswith(b"HTTP/1.1 431")
+
+
+async def test_trailers_are_no_headers() -> None:
+    """A proxy before the server has checked the headers only."""
+    assert (await answer_to(CHUNKED + b"X-Late: 1\r\n\r\n")).endswith(b"\r\n\r\nhost connection transfer-encoding")

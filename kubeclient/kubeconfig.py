@@ -152,7 +152,7 @@ def _entry(document: Mapping[str, Any], plural: str, singular: str, name: str, p
 def _data(entry: Mapping[str, Any], key: str, path: Path) -> bytes | None:
     if inline := entry.get(f"{key}-data"):
         try:
-            return base64.b64decode(inline, validate=True)
+            return base64.b64decode("".join(str(inline).splitlines()), validate=True)  # `base64` breaks its lines
         except (binascii.Error, ValueError) as error:
             raise KubeConfigError(f"kubeconfig {path}: {key}-data is not base64") from error
     file = _file(entry, key, path)

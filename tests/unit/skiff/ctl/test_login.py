@@ -117,3 +117,9 @@ def test_trouble_is_told_in_one_sentence(tmp_path: Path, answer: Any, rest: dict
 def test_services_run_no_programs(tmp_path: Path) -> None:
     with pytest.raises(KubeConfigError, match="services do not run programs for credentials"):
         KubeConfig.load(kubeconfig(tmp_path, credential(token="t-1")))
+
+
+def test_inline_data_may_have_the_line_breaks_that_base64_writes(tmp_path: Path) -> None:
+    authority = b"an authority" * 10
+    cluster = {"server": "https://192.0.2.1", "certificate-authority-data": base64.encodebytes(authority).decode()}
+    assert KubeConfig.of(document(cluster, {}, "shop"), tmp_path).ca == authority

@@ -49,6 +49,8 @@ class ContainerRecord(msgspec.Struct, kw_only=True):
     groups: list[int] = []
     created_at: int = 0
     started_at: int = 0
+    #: When its process has ended. It counts as finished once its output is read and its task is deleted.
+    exited_at: int = 0
     finished_at: int = 0
     exit_code: int = 0
     reason: str = ""

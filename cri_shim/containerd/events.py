@@ -103,9 +103,10 @@ class ContainerdEvents:
                 sandbox = core.store.sandboxes.get(record.sandbox_id)
                 parent = sandbox.pod_config().linux.cgroup_parent if sandbox else ""
                 record.oom_killed = await asyncio.to_thread(self._cgroups.oom_kills, parent, record.id) > 0
+            record.exit_code, record.exited_at = status, at.ToNanoseconds() if at.seconds else core.now_ns()
+            await self._lifecycle.note(record)  # first: only the task knows the code, and this process may be killed
             await self._delete_task(container_id)
-            finished = at.seconds * 1_000_000_000 + at.nanos if at.seconds else core.now_ns()
-            await self._lifecycle.finish(record, status, finished)
+            await self._lifecycle.finish(record, status, record.exited_at)
 
     async def sandbox_exited(self, sandbox_id: str) -> None:
         unexpected = sandbox_id in self._core.store.live_sandboxes

@@ -7,6 +7,7 @@ import os
 from component_base.rpc import Code, RpcError
 from component_base.tasks import to_the_end
 from cri_shim.backend import ContainerBackend, ImageBackend, NewContainer
+from cri_shim.containers.lifecycle import Lifecycle
 from cri_shim.core import Core
 from cri_shim.oci.oci_resources import linux_resources
 from cri_shim.records import ContainerRecord
@@ -91,10 +92,10 @@ class Containers:
                 message = error.message if isinstance(error, RpcError) else str(error)
                 record.pid, record.finished_at = 0, core.now_ns()
                 record.exit_code, record.reason, record.message = 128, "StartError", message
+                await Lifecycle(core).note(record)
                 try:
                     await self._backend.signal(record.id, SIGKILL)
                     await self._backend.release(record.id)
-                    await core.store.save(record)
                 except RpcError as failure:
                     text = "container %s did not start and could not be cleaned up: %s"
                     logger.warning(text, record.id, failure.message)

@@ -19,27 +19,30 @@ class Lifecycle:
 
     async def finish(self, record: ContainerRecord, status: int, at_ns: int, reason: str = "") -> None:
         """The caller holds the container's lock."""
-        core = self._core
-        running = core.store.running(record.id)
+        running = self._core.store.running(record.id)
         if running.io is not None:
             await running.io.wait_drained()
             running.io.close(remove=True)
             running.io = None
         record.pid, record.exit_code, record.finished_at = 0, status, max(at_ns, record.started_at)
         record.reason = reason
-        try:
-            await core.store.save(record)
-        except RpcError as error:
-            # The state in memory is right as long as this process runs. Later, the missing process shows the end.
-            logger.warning("the end of container %s could not be saved: %s", record.id, error.message)
+        await self.note(record)
         running.exited.set()
         self.announce(record.id, record.sandbox_id, cri.CONTAINER_STOPPED_EVENT)
 
+    async def note(self, record: ContainerRecord) -> None:
+        """Saves an end. If that fails, the state in memory is right; later, the missing process shows the end."""
+        try:
+            await self._core.store.save(record)
+        except RpcError as error:
+            logger.warning("the end of container %s could not be saved: %s", record.id, error.message)
+
     async def lost(self, record: ContainerRecord) -> None:
-        """Records the end of a container whose exit code is unknown."""
+        """Records the end of a container whose process the runtime no longer knows."""
         async with self._core.store.running(record.id).lock:
             if not record.finished_at and record.id in self._core.store.containers:
-                await self.finish(record, UNKNOWN_EXIT, self._core.now_ns(), "Unknown")
+                code, reason = (record.exit_code, "") if record.exited_at else (UNKNOWN_EXIT, "Unknown")
+                await self.finish(record, code, record.exited_at or self._core.now_ns(), reason)
 
     def sandbox_ended(self, sandbox_id: str) -> None:
         core = self._core

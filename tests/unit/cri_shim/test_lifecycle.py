@@ -7,6 +7,7 @@ import gc
 import os
 import signal
 from collections.abc import AsyncIterator
+from copy import copy
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
@@ -302,3 +303,29 @@ async def test_a_start_that_fails_after_its_caller_has_left_is_recorded_and_not_
     del start
     gc.collect()
     assert not caplog.records
+
+
+@pytest.mark.parametrize("code", [0, 4])
+async def test_the_exit_code_outlives_a_shim_that_is_killed_while_it_deletes_the_task(code: int) -> None:
+    """Otherwise a Job would do its finished work again."""
+    events = events_of(ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1), ManualClock())
+    containerd, saved = cast(Any, events)._containerd, []
+    containerd.save = AsyncMock(side_effect=lambda record: saved.append(copy(record)))
+    containerd.delete_task = AsyncMock(side_effect=asyncio.CancelledError)
+    with pytest.raises(asyncio.CancelledError):
+        await events.container_exited("c", code, Timestamp(seconds=7))
+    (found,) = saved
+    await events_of(found, ManualClock(100.0)).reconcile()
+    assert (found.exit_code, found.reason, found.finished_at) == (code, "", 7_000_000_000)
+
+
+async def test_a_start_that_failed_is_on_record_although_containerd_is_away() -> None:
+    """Otherwise the next shim would call the container new, though its pod has failed with it."""
+    record, kept = ContainerRecord(id="c", sandbox_id="s", config=b""), AsyncMock()
+    core, containerd = events_of(record, ManualClock(1000.0))._core, AsyncMock()
+    cast(Any, core.store)._kept = kept
+    core.store.live_sandboxes.add("s")
+    containerd.start.side_effect = containerd.signal.side_effect = RpcError(Code.UNAVAILABLE, "connection lost")
+    with pytest.raises(RpcError):
+        await Containers(core, containerd, containerd).start("c")
+    assert (kept.method_calls, record.reason) == ([call.save(record)], "StartError")

@@ -8,6 +8,7 @@ values and is pure; `CgroupTree` writes them below a root that tests can choose.
 import contextlib
 import logging
 import os
+import signal
 import threading
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -140,11 +141,16 @@ class CgroupTree:
         except OSError as error:
             log.debug("cannot write %s to %s: %s", value, file, error.strerror)
 
-    def remove(self, path: str) -> None:
+    def remove(self, path: str, *, kill: bool = False) -> None:
+        """One with processes stays. `kill` ends them, for the next call: the runtime may have lost track of some."""
         for _, directory in self._directories(path):
             for folder, _, _ in os.walk(directory, topdown=False):
                 with contextlib.suppress(OSError):
                     os.rmdir(folder)
+                with contextlib.suppress(OSError):
+                    listed = Path(folder, "cgroup.procs").read_text().split() if kill else ()
+                    for pid in filter(None, map(int, listed)):  # 0 stands for those in other namespaces
+                        os.kill(pid, signal.SIGKILL)
         if path in self.requested:
             self._weigh_class(path)
 

@@ -96,5 +96,5 @@ class Groundwork:
         parts = self._parts
         await parts.volumes.tear_down(pod.uid)
         began = parts.clock.monotonic()
-        await asyncio.to_thread(parts.cgroups.remove, pod_cgroup_path(pod, parts.settings.cgroup_root))
+        await asyncio.to_thread(parts.cgroups.remove, pod_cgroup_path(pod, parts.settings.cgroup_root), kill=True)
         metrics.CGROUP_SECONDS.observe(parts.clock.monotonic() - began, "destroy")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import signal
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -80,3 +82,15 @@ def test_pods_without_requests_take_nothing_from_those_that_have_some(tmp_path: 
 def test_all_pods_together_get_what_they_may_request() -> None:
     assert node_cgroup(4, 8 << 30, {}) == PodCgroup(4096, memory=8 << 30)
     assert node_cgroup(4, 8 << 30, {"cpu": "500m", "memory": "1Gi"}) == PodCgroup(3584, memory=7 << 30)
+
+
+@pytest.mark.parametrize("is_ours", [True, False])
+def test_processes_that_the_runtime_has_lost_end_with_their_pod(tmp_path: Path, is_ours: bool) -> None:
+    """A containerd that is killed in a start forgets them. Cgroups of unknown pods may be another cluster's."""
+    (tmp_path / "cgroup.controllers").touch()
+    (container := tmp_path / "kubepods/pod1/container").mkdir(parents=True)
+    with subprocess.Popen(["sleep", "20"]) as lost:
+        (container / "cgroup.procs").write_text(f"0\n{lost.pid}\n")  # 0: one in another namespace
+        CgroupTree(tmp_path).remove("/kubepods/pod1", kill=is_ours)
+        lost.terminate()
+    assert lost.returncode == -(signal.SIGKILL if is_ours else signal.SIGTERM)

@@ -22,7 +22,7 @@ export WORKERS LAB_NET
 PACKAGES := component_base apimachinery kinds kubeclient serving etcd_raft apiserver scheduler controller_manager kubelet cri_shim \
 	kube_proxy cluster_dns solo skiff
 
-.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-lab bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
+.PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-node chaos-lab bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
 
 help:                 ## list the targets
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
@@ -115,6 +115,9 @@ test-first-pod:       ## a stopwatch from a newly installed Debian to the first 
 
 chaos: .venv/.ready              ## kill -9, full disks, partitions, against hosts the suite makes itself
 	$(PYTEST) -q -s -o faulthandler_timeout=0 tests/chaos
+
+chaos-node: .venv/.ready         ## pods come and go while the services of their node are killed, for N seconds (300; root); SEED=n
+	SKIFF_TEST_SOAK=$(or $(N),300) SEED=$(SEED) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_soak.py
 
 chaos-lab: LAB = stacked
 chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, workers) in every way while clients use it, and prints how long these wait (root, 20 minutes); ONLY=masters, stores or workers

@@ -5,7 +5,7 @@ Bindings are indexed by subject, so that a request only looks at the bindings of
 
 import asyncio
 import logging
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -210,7 +210,6 @@ log = logging.getLogger(__name__)
 
 SETTLE_SECONDS = 0.02  # many roles arrive together at start; waiting shortly lets one pass serve them all
 RETRY_SECONDS = 5.0
-MOST_PASSES = 8  # deeper nesting waits for the next change; roles that aggregate each other cannot loop for ever
 
 
 class Aggregator:
@@ -240,17 +239,12 @@ class Aggregator:
                 await self._clock.sleep(RETRY_SECONDS)
 
     async def gather(self) -> None:
-        """Updates all aggregated roles, and repeats while a change may affect further ones."""
-        for _ in range(MOST_PASSES):
-            roles = self._objects.list(self._roles)
-            aggregated = {role["metadata"]["name"]: role for role in roles if role.get("aggregationRule")}
-            found = self._troubles.each(aggregated, partial(gathered, roles=roles))
-            stale = {name: rules for name, rules in found.items() if rules != (aggregated[name].get("rules") or [])}
-            if not stale:
-                return
-            for name, rules in stale.items():
+        """Updates all aggregated roles."""
+        roles = self._objects.list(self._roles)
+        aggregated = {role["metadata"]["name"]: role for role in roles if role.get("aggregationRule")}
+        for name, rules in self._troubles.each(aggregated, partial(gathered, roles=roles)).items():
+            if rules != (aggregated[name].get("rules") or []):
                 await self._write(name, rules)
-            await self._objects.synced(self._roles)
 
     async def _write(self, name: str, rules: list[Obj]) -> None:
         def change(current: Obj) -> Obj | None:
@@ -263,14 +257,18 @@ class Aggregator:
             await self._objects.update(self._roles, "", name, change)
 
 
-def gathered(role: Obj, roles: Iterable[Obj]) -> list[Obj]:
-    """The rules of all roles that `role` selects, for each selector sorted by the roles' names, without duplicates."""
-    own, rules = role["metadata"]["name"], list[dict[str, Any]]()
-    others = [one for one in roles if one["metadata"]["name"] != own]
+def gathered(role: Obj, roles: Sequence[Obj], seen: set[str] | None = None) -> list[Obj]:
+    """The rules of all roles that `role` selects, for each selector sorted by the roles' names, without duplicates.
+
+    Those of aggregated roles are gathered anew: roles that select each other would pass the stored ones round for ever.
+    """
+    seen, rules = seen or {role["metadata"]["name"]}, list[Obj]()
     for selector in map(selectors.from_label_selector, role["aggregationRule"].get("clusterRoleSelectors") or ()):
-        for other in sorted(others, key=lambda one: str(one["metadata"]["name"])):
-            if selector.matches(other["metadata"].get("labels") or {}):
-                rules += [rule for rule in other.get("rules") or () if rule not in rules]
+        for other in sorted(roles, key=lambda one: str(one["metadata"]["name"])):
+            if other["metadata"]["name"] not in seen and selector.matches(other["metadata"].get("labels")):
+                seen.add(other["metadata"]["name"])
+                theirs = gathered(other, roles, seen) if other.get("aggregationRule") else other.get("rules") or ()
+                rules += [rule for rule in theirs if rule not in rules]
     return rules
 
 

@@ -173,3 +173,19 @@ async def test_aggregated_roles_gather_rules(objects: MemoryObjects) -> None:
     before = objects.writes
     await Aggregator(objects, objects.clock).gather()
     assert objects.writes == before
+
+
+async def test_roles_that_aggregate_each_other_come_to_rest_and_lose_what_is_taken_away() -> None:
+    objects, roles = MemoryObjects(), info("clusterroles", RBAC)
+    for name, selected in (("a", ["b"]), ("b", ["c"]), ("c", ["a", "plain"])):
+        aggregation = {"clusterRoleSelectors": [{"matchLabels": {"is": one}} for one in selected]}
+        labels, rules = {"labels": {"is": name}}, [{"verbs": [name]}]
+        objects.put("clusterroles", name, group=RBAC, metadata=labels, rules=rules, aggregationRule=aggregation)
+    aggregator = Aggregator(objects, objects.clock)
+    for rules in ([{"verbs": ["get"]}, {"verbs": ["list"]}], [{"verbs": ["get"]}]):
+        objects.put("clusterroles", "plain", group=RBAC, metadata={"labels": {"is": "plain"}}, rules=rules)
+        await aggregator.gather()
+        before = objects.writes
+        await aggregator.gather()
+        assert objects.writes == before
+        assert [role["rules"] for role in objects.list(roles)] == [rules] * 4

@@ -8,7 +8,7 @@ from apimachinery.errors import StatusError
 from apimachinery.fields import aggregate, quote
 from apiserver.admission.chain import Plugin
 from apiserver.authz.rbac import GROUP, MASTERS, RbacIndex
-from apiserver.ports import AdmissionRequest, Attributes, Authorizer, Operation
+from apiserver.ports import AdmissionRequest, Attributes, Authorizer
 from kinds.rbac.rules import ALL, AccessRule, missing, quoted_list
 
 EVERYTHING = (AccessRule((ALL,), (ALL,), (ALL,)), AccessRule((ALL,), paths=(ALL,)))
@@ -41,7 +41,7 @@ class EscalationCheck(Plugin):
             self._confirm(request, self._index.rules_of(kind, request.namespace, name))
 
     async def _check_role(self, request: AdmissionRequest, role: Obj) -> None:
-        name = "" if request.operation is Operation.CREATE else request.name  # as upstream: a new role has no name yet
+        name = "" if request.verb == "create" else request.name  # as upstream: only a name in the path counts
         if await self._may(request, "escalate", request.info.plural, name):
             return
         self._confirm(request, [AccessRule.of(rule) for rule in role.get("rules") or ()])

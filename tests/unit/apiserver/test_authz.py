@@ -293,6 +293,17 @@ class TestEscalation:
         grant(objects, "e", user("jane"), rule("escalate", "roles", RBAC))
         assert not await self.check(authorizer, request)
 
+    @pytest.mark.parametrize(("verb", "is_allowed"), [("patch", True), ("update", True), ("create", False)])
+    async def test_the_right_to_escalate_one_role_counts_if_the_path_names_it(
+        self, objects: MemoryObjects, authorizer: ModeAuthorizer, verb: str, is_allowed: bool
+    ) -> None:
+        request = self.request("roles", {"rules": [rule("get", "pods")]})
+        request.verb = verb
+        grant(objects, "e", user("jane"), rule("escalate", "roles", RBAC, resourceNames=["other"]))
+        assert await self.check(authorizer, request)
+        grant(objects, "e", user("jane"), rule("escalate", "roles", RBAC, resourceNames=["new"]))
+        assert (not await self.check(authorizer, request)) is is_allowed
+
     async def test_aggregation_gathers_everything(self, authorizer: ModeAuthorizer) -> None:
         aggregation = {"aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]}}
         request = self.request("clusterroles", aggregation)

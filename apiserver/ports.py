@@ -55,7 +55,7 @@ class Authenticator(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Attributes:
-    """A question to the authorizers. `resource` is empty for plain paths (`/healthz`)."""
+    """A question to the authorizers."""
 
     user: User
     verb: str
@@ -68,6 +68,11 @@ class Attributes:
     name: str = ""
     field_selector: str = ""
     label_selector: str = ""
+
+    @property
+    def is_path(self) -> bool:
+        """Whether it is about a plain path (`/healthz`). A resource may be "": the default audience of tokens is."""
+        return not (self.resource or self.version)
 
 
 class AccessDecision(Enum):

@@ -155,7 +155,7 @@ class RbacAuthorizer:
         key = (
             (user.name, user.groups, attributes.verb),
             (attributes.path, attributes.namespace),
-            (attributes.group, attributes.resource, attributes.subresource),
+            (attributes.group, attributes.version, attributes.resource, attributes.subresource),
         )
         if self._generation != self.index.generation or len(self._decisions) >= REMEMBERED:
             self._decisions.clear()
@@ -177,7 +177,7 @@ class RbacAuthorizer:
             for rule in rules:
                 if not rule.allows_some(attributes):
                     continue
-                if not rule.names or not attributes.resource:
+                if not rule.names or attributes.is_path:
                     return RbacDecision(f"RBAC: allowed by {grant}", named, "")
                 for name in rule.names:
                     named.setdefault(name, f"RBAC: allowed by {grant}")

@@ -87,7 +87,7 @@ def spec_of(attributes: Attributes) -> Obj:
         spec["uid"] = user.uid
     if user.extra:
         spec["extra"] = {key: list(values) for key, values in user.extra.items()}
-    if not attributes.resource:
+    if attributes.is_path:
         return {**spec, "nonResourceAttributes": {"path": attributes.path, "verb": attributes.verb}}
     about = {
         "namespace": attributes.namespace,

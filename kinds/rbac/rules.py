@@ -32,15 +32,13 @@ class AccessRule:
 
     def allows(self, question: Any) -> bool:
         """`question` are the Attributes of a request, as the apiserver's ports define them."""
-        if self.names and question.resource and question.name not in self.names:
-            return False
-        return self.allows_some(question)
+        return (not self.names or question.is_path or question.name in self.names) and self.allows_some(question)
 
     def allows_some(self, question: Any) -> bool:
         """Whether the rule allows the request for at least one name."""
         if question.verb not in self.verbs and ALL not in self.verbs:
             return False
-        if not question.resource:
+        if question.is_path:
             return any(path_covers(path, question.path) for path in self.paths)
         if question.group not in self.groups and ALL not in self.groups:
             return False

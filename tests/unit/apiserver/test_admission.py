@@ -341,6 +341,13 @@ class TestNodeRestriction:
         assert "different node" in await self.why(chain, token("q", "uid-q"))
         assert "does not match the UID in record" in await self.why(chain, token("p", "old"))
         assert 'audience "db" not found in pod spec volume' in await self.why(chain, token("p", "uid-p", "db"))
+        assert 'audience "" not found in pod spec volume' in await self.why(chain, token("p", "uid-p"))
+        rbac, right = "rbac.authorization.k8s.io", {"verbs": ["request-serviceaccounts-token-audience"]}
+        objects.put("clusterroles", "r", group=rbac, rules=[{**right, "apiGroups": [""], "resources": [""]}])
+        role, nodes = {"kind": "ClusterRole", "name": "r"}, {"kind": "Group", "name": "system:nodes"}
+        objects.put("clusterrolebindings", "r", group=rbac, roleRef=role, subjects=[nodes])
+        await admit(chain, token("p", "uid-p"))
+        assert 'audience "db" not found in pod spec volume' in await self.why(chain, token("p", "uid-p", "db"))
         unbound = request("serviceaccounts", {"spec": {}}, subresource="token")
         assert await self.why(chain, unbound) == "node requested token not bound to a pod"
 

@@ -11,7 +11,7 @@ from apiserver.authz.denial import forbidden
 from apiserver.authz.modes import ModeAuthorizer
 from apiserver.authz.rbac import gathered
 from apiserver.ports import ANONYMOUS, AccessDecision, AdmissionRequest, Attributes, Call, Operation, User
-from apiserver.tokens.access import LOCAL, access, check_spec, own_rules
+from apiserver.tokens.access import LOCAL, OWN, access, check_spec, own_rules
 from component_base.flags import FlagSet
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -324,6 +324,17 @@ class TestReviews:
         spec["user"] = "joe"
         answer = await access(authorizer, "SubjectAccessReview", call, {"spec": spec})
         assert answer["status"] == {"allowed": False}
+
+    async def test_a_question_without_a_resource_is_none_about_a_path(
+        self, objects: MemoryObjects, authorizer: ModeAuthorizer
+    ) -> None:
+        grant(objects, "paths", user("jane"), {"verbs": ["get"], "nonResourceURLs": ["*"]})
+        grant(objects, "objects", user("jane"), rule("list", "*"), rule("watch", "*", resourceNames=["one"]))
+        call = self.call("selfsubjectaccessreviews")
+        for about, only in (("resourceAttributes", "list"), ("nonResourceAttributes", "get")):
+            for verb in ("get", "list", "watch"):
+                answer = await access(authorizer, OWN, call, {"spec": {about: {"verb": verb}}})
+                assert answer["status"]["allowed"] is (verb == only)
 
     async def test_needs_a_subject_and_a_question(self, authorizer: ModeAuthorizer) -> None:
         with pytest.raises(StatusError) as caught:

@@ -18,7 +18,7 @@ _OPERATORS = {"in": "in", "notin": "notin", "=": "=", "==": "==", "!=": "!=", ">
 _BINARY_OPERATORS = "in, notin, =, ==, !=, gt, lt"
 _ALL_OPERATORS = ("=", "!=", "in", "notin", "==", "exists", "!", "gt", "lt")
 _SHOWN = {"in": " in ", "notin": " notin ", "=": "=", "==": "==", "!=": "!=", "gt": ">", "lt": "<"}
-_EXPRESSIONS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
+EXPRESSIONS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,7 +231,7 @@ def from_label_selector(selector: Mapping[str, Any] | None) -> Selector:
 
 
 def _expression(expression: Mapping[str, Any]) -> Requirement:
-    operator = _EXPRESSIONS.get(expression.get("operator", ""))
+    operator = EXPRESSIONS.get(expression.get("operator", ""))
     if operator is None:
         raise ValueError(f"{quote(expression.get('operator', ''))} is not a valid label selector operator")
     return requirement(expression.get("key", ""), operator, expression.get("values") or ())

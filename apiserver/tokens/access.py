@@ -3,7 +3,7 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from apimachinery import Obj, errors, timestamps
+from apimachinery import Obj, errors, selectors, timestamps
 from apimachinery.fields import SPEC, FieldError, Path, aggregate, invalid, required
 from apiserver.authn.chain import TokenAuthenticator, TokenRefused
 from apiserver.authz.modes import ModeAuthorizer
@@ -32,7 +32,7 @@ async def access(authorizer: ModeAuthorizer, kind: str, call: Call, body: Obj) -
         raise errors.invalid(GROUP, "", "", found)
     user = call.user
     if kind != OWN:
-        extra = {key.lower(): tuple(values or ()) for key, values in (spec.get("extra") or {}).items()}
+        extra = {key: tuple(values or ()) for key, values in (spec.get("extra") or {}).items()}
         user = User(spec.get("user") or "", tuple(spec.get("groups") or ()), spec.get("uid") or "", extra)
     return await answer(authorizer, kind, body, question(user, spec))
 
@@ -109,8 +109,8 @@ def question(user: User, spec: Mapping[str, Any]) -> Attributes:
         subresource=asked.get("subresource") or "",
         namespace=asked.get("namespace") or "",
         name=asked.get("name") or "",
-        field_selector=_field_selector(asked.get("fieldSelector")),
-        label_selector=(asked.get("labelSelector") or {}).get("rawSelector") or "",
+        field_selector=_field_selector(asked.get("fieldSelector") or {}),
+        label_selector=_label_selector(asked.get("labelSelector") or {}),
     )
 
 
@@ -130,18 +130,20 @@ async def answer(authorizer: ModeAuthorizer, kind: str, body: Obj, asked: Attrib
     return _review(kind, GROUP, body, spec=body.get("spec") or {}, status=status)
 
 
-def _field_selector(selector: Mapping[str, Any] | None) -> str:
+def _field_selector(selector: Mapping[str, Any]) -> str:
     """The selector as one text. Requirements that have no text form are left out, which makes the question broader."""
-    if not selector:
-        return ""
-    if selector.get("rawSelector"):
-        return str(selector["rawSelector"])
     signs = {"In": "=", "NotIn": "!="}
-    return ",".join(
-        f"{one['key']}{signs[one['operator']]}{one['values'][0]}"
+    usable = tuple(
+        selectors.FieldRequirement(one["key"], signs[one["operator"]], one["values"][0])
         for one in selector.get("requirements") or ()
-        if one.get("operator") in signs and len(one.get("values") or ()) == 1
+        if one.get("operator") in signs and len(one.get("values") or ()) == 1 and set(one["key"]).isdisjoint("\\,=!")
     )
+    return selector.get("rawSelector") or str(selectors.FieldSelector(usable))
+
+
+def _label_selector(selector: Mapping[str, Any]) -> str:
+    usable = [one for one in selector.get("requirements") or () if one.get("operator") in selectors.EXPRESSIONS]
+    return selector.get("rawSelector") or str(selectors.from_label_selector({"matchExpressions": usable}))
 
 
 def _review(kind: str, group: str, body: Obj, **parts: Obj) -> Obj:

@@ -10,6 +10,7 @@ from apiserver.authz import modes as authz
 from apiserver.authz.denial import forbidden
 from apiserver.authz.modes import ModeAuthorizer
 from apiserver.authz.rbac import gathered
+from apiserver.authz.webhook import spec_of
 from apiserver.ports import ANONYMOUS, AccessDecision, AdmissionRequest, Attributes, Call, Operation, User
 from apiserver.tokens.access import LOCAL, OWN, access, check_spec, own_rules
 from component_base.flags import FlagSet
@@ -335,6 +336,34 @@ class TestReviews:
             for verb in ("get", "list", "watch"):
                 answer = await access(authorizer, OWN, call, {"spec": {about: {"verb": verb}}})
                 assert answer["status"]["allowed"] is (verb == only)
+
+    async def test_the_value_of_a_requirement_is_one_value(self, authorizer: ModeAuthorizer) -> None:
+        async def may_list(*fields: tuple[str, str]) -> bool:
+            selector = {"requirements": [{"key": key, "operator": "In", "values": [value]} for key, value in fields]}
+            spec = {"resourceAttributes": {"verb": "list", "resource": "pods", "fieldSelector": selector}}
+            answer = await access(authorizer, OWN, self.call("selfsubjectaccessreviews", who=NODE), {"spec": spec})
+            return bool(answer["status"]["allowed"])
+
+        assert await may_list(("spec.nodeName", "n1"), ("note", "a=b"), ("odd,key", "c"))
+        assert not await may_list(("spec.nodeName", "n1,a=b"))
+        assert not await may_list(("a=b,spec.nodeName", "n1"))
+
+    async def test_a_webhook_gets_the_question_as_it_was_asked(self) -> None:
+        asked = []
+
+        class Noting:
+            async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+                asked.append(spec_of(attributes))
+                return AccessDecision.NO_OPINION, ""
+
+        labels = [{"key": "a", "operator": "In", "values": ["x", "y"]}, {"key": "b", "operator": "DoesNotExist"}]
+        fields = [{"key": "c", "operator": "NotIn", "values": ["x,y"]}]
+        about = {"verb": "list", "version": "v1", "resource": "pods", "fieldSelector": {"requirements": fields}}
+        spec = {"user": "jane", "extra": {"example.org/Team": ["a"]}}
+        for known in (labels, [*labels, {"key": "d", "operator": "OfALaterRelease"}]):
+            body = {"spec": {**spec, "resourceAttributes": {**about, "labelSelector": {"requirements": known}}}}
+            await access(ModeAuthorizer([Noting()]), "SubjectAccessReview", self.call("subjectaccessreviews"), body)
+        assert asked == [{**spec, "resourceAttributes": {**about, "labelSelector": {"requirements": labels}}}] * 2
 
     async def test_needs_a_subject_and_a_question(self, authorizer: ModeAuthorizer) -> None:
         with pytest.raises(StatusError) as caught:

@@ -74,7 +74,7 @@ class ServiceAccountTokens:
         claims = parsed.claims
         own = strings(claims.get("aud")) or tuple(self.audiences)
         asked = tuple(audiences) or tuple(self.audiences)
-        shared = tuple(audience for audience in own if audience in asked)
+        shared = tuple(audience for audience in asked if audience in own)
         if not shared:
             raise TokenRefused(f"the token is for the audiences {', '.join(own)}, not for {', '.join(asked)}")
         if claims["iss"] == LEGACY_ISSUER:

@@ -383,6 +383,8 @@ class TestServiceAccountTokens:
         status = await cluster.review(token, "vault", "other")
         assert status["audiences"] == ["vault"]
         assert status["user"]["username"] == "system:serviceaccount:web:app"
+        token = (await cluster.request({"audiences": ["db", "vault", "db"]}))["status"]["token"]
+        assert (await cluster.review(token, "vault", "db"))["audiences"] == ["vault", "db"]
 
     async def test_tokens_that_pods_mount_live_a_year_and_warn(
         self, cluster: Cluster, clock: ManualClock, caplog: pytest.LogCaptureFixture

@@ -89,8 +89,7 @@ class NodeRestriction(Plugin):
     # -- Its own node
 
     async def _node(self, node: str, request: AdmissionRequest) -> None:
-        name = request.name or (request.obj or {}).get("metadata", {}).get("name", "")
-        if name != node:
+        if (name := _written_name(request)) != node:
             raise refuse(request, f"node {quote(node)} is not allowed to modify node {quote(name)}")
         if request.obj is not None:
             check_node(node, request)

@@ -91,13 +91,10 @@ def _writes_one(verb: str, is_own: bool) -> bool:
 
 def selects(field_selector: str, field: str, value: str) -> bool:
     """Whether the selector matches only objects whose `field` is `value`."""
-    if not field_selector:
-        return False
     try:
-        parsed = selectors.parse_fields(field_selector)
+        return (field, "=", value) in selectors.parse_fields(field_selector).requirements
     except ValueError:
         return False
-    return any(one.field == field and one.operator in ("=", "==") and one.value == value for one in parsed.requirements)
 
 
 #: Kinds whose objects name their node in `spec.nodeName`, with their groups.

@@ -109,7 +109,7 @@ def spec_of(attributes: Attributes) -> Obj:
 def _fields(text: str) -> list[Obj]:
     """A selector that cannot be read is left out, which makes the question broader."""
     try:
-        parsed = selectors.parse_fields(text).requirements if text else ()
+        parsed = selectors.parse_fields(text).requirements
     except ValueError:
         return []
     signs = {"=": "In", "!=": "NotIn"}
@@ -119,7 +119,7 @@ def _fields(text: str) -> list[Obj]:
 def _labels(text: str) -> list[Obj]:
     """Like `_fields`, for labels. Leaves out comparisons of numbers, which the API has no form for."""
     try:
-        parsed = selectors.parse_labels(text).requirements if text else ()
+        parsed = selectors.parse_labels(text).requirements
     except ValueError:
         return []
     found: list[Obj] = []

@@ -83,12 +83,13 @@ def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> Deleti
         del metadata["finalizers"]
     waiting = bool(finalizers) or (is_namespace and bool((obj.get("spec") or {}).get("finalizers")))
     if metadata.get("deletionTimestamp"):
-        pending, shortened = _shorten(metadata, options, now)
-        if pending and not shortened:
-            return DeletionDecision(False)  # the policy of the first request stays, too
-        if shortened and (waiting or metadata["deletionGracePeriodSeconds"] > 0):
-            return DeletionDecision(False, new)
-        return DeletionDecision(not waiting, new if shortened or (waiting and changed) else None)
+        running = metadata.get("deletionGracePeriodSeconds")
+        if not running:
+            return DeletionDecision(not waiting, new if waiting and changed else None)
+        if options.grace is None or options.grace >= running:
+            return DeletionDecision(False)  # the policy stays, too
+        _shorten(metadata, options.grace if options.grace >= 0 else 1, now)
+        return DeletionDecision(not waiting and not metadata["deletionGracePeriodSeconds"], new)
     grace = _grace(info, obj, options)
     if grace == 0 and not waiting and not is_namespace:  # its end always begins with this phase
         if info.group_resource != "pods":
@@ -122,20 +123,13 @@ def mark(metadata: Obj, grace: int, now: float) -> None:
         metadata["generation"] = min(metadata["generation"] + 1, MAX_INT64)  # authors can choose it for some kinds
 
 
-def _shorten(metadata: Obj, options: Options, now: float) -> tuple[bool, bool]:
-    """(a grace period is running, this request has shortened it)."""
-    running = metadata.get("deletionGracePeriodSeconds")
-    if not running:
-        return False, False
-    if options.grace is None or options.grace >= running:
-        return True, False
-    grace = options.grace if options.grace >= 0 else 1
-    end = timestamps.parse(metadata["deletionTimestamp"]) - running + grace
+def _shorten(metadata: Obj, grace: int, now: float) -> None:
+    """The new grace period counts from the first request."""
+    end = timestamps.parse(metadata["deletionTimestamp"]) - metadata["deletionGracePeriodSeconds"] + grace
     if end < now // 1:
         end, grace = now, min(grace, 1)  # its kubelet still has to end it
     metadata["deletionTimestamp"] = timestamps.format(end)
     metadata["deletionGracePeriodSeconds"] = grace
-    return True, True
 
 
 def _grace(info: ResourceInfo, obj: Obj, options: Options) -> int:
@@ -166,7 +160,8 @@ def _finalizers(info: ResourceInfo, metadata: Obj, options: Options) -> list[str
     else:
         by_default = ORPHAN if info.strategy.orphans_by_default else ""
         wanted = next((name for name in (ORPHAN, FOREGROUND) if name in present), by_default)
-    return [*(name for name in present if name not in (ORPHAN, FOREGROUND)), *([wanted] if wanted else ())]
+    kept = [name for name in present if name == wanted or name not in (ORPHAN, FOREGROUND)]
+    return [*kept, wanted] if wanted and wanted not in kept else kept
 
 
 def finished(info: ResourceInfo, obj: Obj) -> bool:

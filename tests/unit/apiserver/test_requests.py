@@ -259,6 +259,22 @@ def test_policies_become_finalizers() -> None:
         deletion.parse_options({"propagationPolicy": "Orphan", "orphanDependents": True})
 
 
+def test_a_second_deletion_that_asks_for_nothing_new_is_no_write() -> None:
+    """A controller that removes its finalizer by position, or with the revision that it has read, would fail."""
+    marked = decide(pod("", finalizers=["foregroundDeletion", "x/y"])).changed
+    assert marked is not None
+    assert marked["metadata"]["finalizers"] == ["foregroundDeletion", "x/y"]
+    assert decide(marked) == decide(marked, policy="Foreground") == deletion.DeletionDecision(False)
+
+
+def test_the_policy_holds_while_a_grace_period_runs() -> None:
+    """Otherwise a plain `kubectl delete` would take away what the first one wanted to keep."""
+    marked = decide(pod(), policy="Orphan").changed
+    assert marked is not None
+    assert decide(marked, policy="Background") == deletion.DeletionDecision(False)
+    assert decide(marked, policy="Background", grace=0).remove
+
+
 def test_a_namespace_begins_to_end_even_if_nothing_holds_it() -> None:
     empty = {"metadata": {"name": "n"}, "spec": {}, "status": {"phase": "Active"}}
     first = deletion.decide(NAMESPACES, empty, deletion.Options(), 5.0)

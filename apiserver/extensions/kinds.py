@@ -106,9 +106,13 @@ class CustomKinds:
         prefix = f"{made.resources[made.storage].etcd_prefix}/"
         if view:
             values = functools.partial(self._values, made, view)
-            return ConvertedCache(prefix, Indexer(extra=made.versions[view].selectable), values, drop)
-        prepare = functools.partial(versions.prepare, made.versions[made.storage])
-        return ResourceCache(prefix, Indexer(extra=made.selectable), prepare)
+            cache: ResourceCache = ConvertedCache(prefix, Indexer(extra=made.versions[view].selectable), values, drop)
+        else:
+            prepare = functools.partial(versions.prepare, made.versions[made.storage])
+            cache = ResourceCache(prefix, Indexer(extra=made.selectable), prepare)
+        # New defaults and pruning change objects without an event: who has listed them before must list again.
+        cache.floor = self._feed.cache(DEFINITIONS).entries[made.name].revision
+        return cache
 
     async def _values(self, made: Definition, name: str, values: Sequence[bytes]) -> list[bytes]:
         """Converts stored values to the cache's version; values of other versions go through the webhook."""

@@ -272,7 +272,7 @@ class Feed:
         async def take(kvs: list[KeyValue]) -> None:
             items.extend((kv.key.decode()[len(cache.prefix) :], kv.value, kv.mod_revision, kv.lease) for kv in kvs)
 
-        began = self._changed.get(cache.prefix, self._began)
+        began = max(cache.floor, self._changed.get(cache.prefix, self._began))
         try:
             revision = await self._read(cache.prefix, take, self.revision)
         except RpcError:

@@ -229,6 +229,23 @@ async def test_a_list_that_is_overtaken_by_a_new_definition_lacks_nothing(is_wri
         assert (await listing).entries == []
 
 
+@pytest.mark.parametrize("conversion", ["None", "Webhook"])
+async def test_a_watch_does_not_go_on_across_a_changed_definition(conversion: str) -> None:
+    """A new default changes objects without any event: an informer sees it only if it has to list again."""
+    server = Server()
+    server.store.put(DEFINITION, definition(conversion=conversion))
+    server.store.put(THINGS + "a", thing("a"))
+    listed = server.feed.revision
+    server.store.put(DEFINITION, definition(conversion=conversion, labels={"changes": "nothing"}))
+    await server.feed.prepared(server.things())
+    assert server.feed.cache(server.things()).since(listed) == []
+    server.store.put(DEFINITION, definition(conversion=conversion, generation=2))
+    await server.feed.prepared(server.things())
+    cache = server.feed.cache(server.things())
+    assert cache.since(listed) is None
+    assert cache.since(server.feed.revision) == []
+
+
 async def test_a_policy_finds_its_parameters_before_any_client_has_asked_for_their_kind() -> None:
     """So it is after each start, too. Without parameters, such a binding lets every request pass."""
     server = Server()

@@ -134,18 +134,15 @@ def _shorten(metadata: Obj, grace: int, now: float) -> None:
 
 def _grace(info: ResourceInfo, obj: Obj, options: Options) -> int:
     """Only pods have a grace period, and only those that a kubelet runs."""
-    if info.group_resource != "pods":
+    if info.group_resource != "pods" or not (obj.get("spec") or {}).get("nodeName") or has_ended(obj):
         return 0
-    spec, status = obj.get("spec") or {}, obj.get("status") or {}
-    period = options.grace
-    if period is None:
-        period = spec.get("terminationGracePeriodSeconds")
+    period = obj["spec"].get("terminationGracePeriodSeconds") if options.grace is None else options.grace
     period = DEFAULT_GRACE if period is None else int(period)
-    if period < 0:
-        period = 1
-    if not spec.get("nodeName") or status.get("phase") in ("Failed", "Succeeded"):
-        period = 0
-    return period
+    return period if period >= 0 else 1
+
+
+def has_ended(pod: Obj) -> bool:
+    return (pod.get("status") or {}).get("phase") in ("Failed", "Succeeded")
 
 
 def _finalizers(info: ResourceInfo, metadata: Obj, options: Options) -> list[str]:

@@ -409,9 +409,10 @@ class Writer:
         final = cache.made(entry.key, own, entry.revision)
         if write.dry_run:
             return Written(final, removed=decision.remove)
-        if decision.remove and old["metadata"].get("deletionTimestamp"):
+        if decision.remove and old["metadata"].get("deletionTimestamp") and deletion.has_ended(old):
             return await self._remove(info, entry, final, write)
-        # Also a pod that goes at once: by the mark a watcher tells it from one that only left its selection.
+        # Also a pod that goes at once: by the mark a watcher tells it from one that only left its selection, and its
+        # kubelet hears that no grace period is left.
         try:
             at = await self._store.replace(cache.prefix + entry.key, value, entry.revision, 0, entry.lease)
         except RpcError:

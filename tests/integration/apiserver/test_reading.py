@@ -10,6 +10,7 @@ from typing import Any
 
 import httpx
 import orjson
+import pytest
 
 from tests.integration.apiserver.test_verbs import config_map, pod
 from tests.integration.cluster_parts import ApiServer, caught_up
@@ -120,6 +121,25 @@ def test_a_watcher_tells_a_deleted_pod_from_one_that_left_its_selection(api: htt
         ("DELETED", True),
         ("DELETED", False),
     ]
+
+
+@pytest.mark.parametrize(
+    ("phase", "told"), [("Running", [("MODIFIED", 0), ("DELETED", 0)]), ("Failed", [("DELETED", 30)])]
+)
+def test_a_kubelet_hears_that_force_has_ended_a_grace_period(
+    api: httpx.Client, namespace: str, phase: str, told: list[tuple[str, int]]
+) -> None:
+    """Or the containers would run on beside those of the next pod. For a pod that has ended, the write is saved."""
+    path = f"/api/v1/namespaces/{namespace}/pods"
+    api.post(path, json=pod("p", nodeName="n1"))
+    api.delete(f"{path}/p")
+    patch = {"Content-Type": "application/merge-patch+json"}
+    leaving = api.patch(f"{path}/p/status", json={"status": {"phase": phase}}, headers=patch).json()
+    api.request("DELETE", f"{path}/p", json={"gracePeriodSeconds": 0})
+    seen = events(api, path, resourceVersion=leaving["metadata"]["resourceVersion"])
+    for expected in told:
+        event = next(seen)
+        assert (event["type"], event["object"]["metadata"]["deletionGracePeriodSeconds"]) == expected
 
 
 def test_a_watch_from_a_revision_to_come_is_open_and_silent_until_then(api: httpx.Client, namespace: str) -> None:

@@ -358,8 +358,10 @@ class Writer:
 
     async def _remove(self, info: ResourceInfo, entry: CacheEntry, final: CacheEntry, write: Write) -> Written | None:
         if not write.dry_run:
-            if not await self._store.remove(f"{info.etcd_prefix}/{entry.key}", entry.revision):
+            if not (at := await self._store.remove(f"{info.etcd_prefix}/{entry.key}", entry.revision)):
                 return None
+            if write.verb == "delete":  # as upstream, an update that removes an object answers with the old revision
+                final = final.at(at)
             if settle := await self.sides.get(info.group_resource, _ALONE).prepare(None, entry.copy(), False):
                 await settle(True)
         return Written(final, removed=True)

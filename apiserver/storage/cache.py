@@ -92,6 +92,10 @@ class CacheEntry(Struct, gc=False, eq=False):
     def copy(self) -> Obj:
         return encoding.decode(self.data)
 
+    def at(self, revision: int) -> "CacheEntry":
+        """The same state with the revision at which it was deleted, or has left a view."""
+        return CacheEntry(self.key, encoding.replace_revision(self.data, revision), revision, self.summary)
+
     def outdated(self) -> None:
         """Drops the decoded object; the bytes take a tenth of its memory."""
         self._object = None
@@ -305,8 +309,7 @@ class ResourceCache:
             if previous is None:
                 return
             del self.entries[key]
-            gone = CacheEntry(key, encoding.replace_revision(previous.data, revision), revision, previous.summary)
-            change = Change(DELETED, gone, previous, revision, now)
+            change = Change(DELETED, previous.at(revision), previous, revision, now)
         else:
             self.entries[key] = entry
             for lookup in self._lookups.values():

@@ -8,7 +8,6 @@ from collections.abc import Callable, Hashable, Iterable
 from itertools import chain
 from typing import Protocol
 
-from apiserver.storage import encoding
 from apiserver.storage.cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, Hint, ResourceCache
 
 log = logging.getLogger(__name__)
@@ -162,9 +161,7 @@ class WatchGroup:
             return ADDED if now else "", change.entry
         if now or change.type == DELETED:
             return MODIFIED if now else DELETED, change.entry
-        # It has left the view: the event has its last state there, with the new revision.
-        data = encoding.replace_revision(previous.data, change.revision)
-        return DELETED, CacheEntry(previous.key, data, change.revision, previous.summary)
+        return DELETED, previous.at(change.revision)  # it has left the view: the event has its last state there
 
     def initial(
         self, watcher: Watcher, entries: Iterable[CacheEntry], changes: Iterable[Change] = ()

@@ -142,6 +142,14 @@ def test_a_kubelet_hears_that_force_has_ended_a_grace_period(
         assert (event["type"], event["object"]["metadata"]["deletionGracePeriodSeconds"]) == expected
 
 
+def test_a_deletion_answers_with_its_own_revision(api: httpx.Client, namespace: str) -> None:
+    """Who waits until a cache has reached it must not find the object there."""
+    path = f"/api/v1/namespaces/{namespace}/pods"
+    api.post(path, json=pod("p"))
+    revision = api.delete(f"{path}/p").json()["metadata"]["resourceVersion"]
+    assert api.get(path, params={"resourceVersion": revision, "resourceVersionMatch": "Exact"}).json()["items"] == []
+
+
 def test_a_watch_from_a_revision_to_come_is_open_and_silent_until_then(api: httpx.Client, namespace: str) -> None:
     path = fill(api, namespace, 1)
     after = int(api.get(path).json()["metadata"]["resourceVersion"]) + 3

@@ -222,7 +222,7 @@ def _check_managers(value: Any, typed: Field) -> None:
     """Templates may have managedFields of any form, which nobody reads. Objects with a wrong one have no managers."""
     if typed.name == "managedFields" and isinstance(value, list):
         for entry in value:
-            if not isinstance(entry.get("fieldsV1"), dict | None):
+            if not isinstance((entry or {}).get("fieldsV1"), dict | None):
                 raise KeyMissing("fieldsV1: expected map")
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from apimachinery import fields
-from apimachinery.patch import fieldset, granular, merge_patch
+from apimachinery.patch import fieldset, granular, merge_patch, type_check
 from apimachinery.patch.fieldset import Node as Fields
 from apimachinery.schema.nodes import Field
 
@@ -29,7 +29,7 @@ def owned(live: dict[str, Any], api_version: str, root: Field) -> Fields:
         last = orjson.loads(_text(live))
     except orjson.JSONDecodeError:
         return {}
-    if not isinstance(last, dict) or last.get("apiVersion") != api_version:
+    if not isinstance(last, dict) or last.get("apiVersion") != api_version or type_check.complaints(last, root, False):
         return {}
     last = merge_patch.apply({}, last)
     try:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
 
@@ -132,3 +133,22 @@ def test_the_last_configuration_has_annotations_if_kubectl_sent_a_map_of_them(se
     live = config(info, {"annotations": {ANNOTATION: "{}"}})
     done = apply(info, live, config(info, {"annotations": sent}), "kubectl", False, T1)
     assert orjson.loads(done["metadata"]["annotations"][ANNOTATION])["metadata"].get("annotations") == noted
+
+
+@pytest.mark.parametrize(
+    ("more", "is_read"),
+    [
+        ({}, True),
+        ({"metadata": {"managedFields": [None]}}, True),
+        ({"metadata": {"managedFields": [1]}}, False),
+        ({"metadata": {"labels": [1]}}, False),
+        ({"unknown": 1}, False),
+    ],
+)
+def test_a_last_configuration_of_another_shape_excuses_no_conflict(more: Obj, is_read: bool) -> None:
+    maps, sent = require("v1", "configmaps"), {"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "1"}}
+    live = {**sent, "metadata": {"name": "a", "annotations": {ANNOTATION: orjson.dumps(sent | more).decode()}}}
+    managed.update(maps, None, live, "kubectl-client-side-apply", T1)
+    wanted = {**sent, "metadata": {"name": "a"}, "data": {"a": "2"}}
+    with nullcontext() if is_read else pytest.raises(StatusError, match="1 conflict"):
+        apply(maps, live, wanted, "kubectl", False, T2)

@@ -96,7 +96,8 @@ class Kind:
     through: Mapping[str, Change] = field(default_factory=dict)
     #: Metadata that a write of the status does not change.
     kept_by_status: tuple[str, ...] = ()
-    is_spec_fixed: bool = False
+    #: subresource, "" for the object -> the fields that its writers do not own, if these are not the usual ones.
+    unowned: Mapping[str, Obj] = field(default_factory=dict)
 
     # -- Validation, and what follows it
 

@@ -73,8 +73,6 @@ def prepare_update(info: ResourceInfo, obj: Obj, old: Obj, now: float = 0.0) -> 
     _keep_metadata(obj, old)
     if info.subresource("status") is not None:
         take(obj, old, "status")
-    if kind.is_spec_fixed:
-        take(obj, old, "spec")
     if kind.prepare_for_update is not None:
         kind.prepare_for_update(obj, old, timestamps.format(now))
     _count_generation(info, obj, old)

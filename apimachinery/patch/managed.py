@@ -94,14 +94,12 @@ def root(info: ResourceInfo, api_version: str = "") -> Field:
 
 def ignored(info: ResourceInfo, subresource: str) -> Fields:
     """Fields that a request to this resource or subresource cannot change."""
-    fields: Fields = {}
-    if subresource == "status" or info.strategy.is_spec_fixed:
-        fields["f:spec"] = {}
+    fields: Fields = {"f:spec": {}} if subresource == "status" else {}
     if subresource == "status" and (kept := info.strategy.kept_by_status):
         fields["f:metadata"] = {} if set(BY_AUTHORS) <= set(kept) else {f"f:{field}": {} for field in kept}
     if subresource == "finalize" or (not subresource and info.subresource("status") is not None):
         fields["f:status"] = {}
-    return fields
+    return info.strategy.unowned.get(subresource, fields)
 
 
 def is_sound(entries: Any) -> bool:

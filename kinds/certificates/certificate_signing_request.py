@@ -195,9 +195,14 @@ CERTIFICATE_SIGNING_REQUEST = Kind(
     row=row,
     first_status={},
     prepare_for_create=create,
+    prepare_for_update=lambda request, old, now: take(request, old, "spec"),
     status_update=status_update,
     through={"approval": approval_update},
-    is_spec_fixed=True,
+    unowned={
+        "": {"f:spec": {}, "f:status": {}},
+        "status": {"f:spec": {}, "f:status": {"f:conditions": {}}},
+        "approval": {"f:spec": {}, "f:status": {"f:certificate": {}}},
+    },
     selectable=replace(in_spec(signerName=""), knows_namespace=False),
     names_requester=True,
 )

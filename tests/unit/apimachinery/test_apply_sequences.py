@@ -152,3 +152,19 @@ def test_a_last_configuration_of_another_shape_excuses_no_conflict(more: Obj, is
     wanted = {**sent, "metadata": {"name": "a"}, "data": {"a": "2"}}
     with nullcontext() if is_read else pytest.raises(StatusError, match="1 conflict"):
         apply(maps, live, wanted, "kubectl", False, T2)
+
+
+@pytest.mark.parametrize(("subresource", "owned"), [("status", "f:certificate"), ("approval", "f:conditions")])
+def test_signers_own_only_the_certificate_of_a_request_and_approvers_only_its_conditions(
+    subresource: str, owned: str
+) -> None:
+    requests = require("certificates.k8s.io/v1", "certificatesigningrequests")
+    live = config(requests, {"labels": {"a": "b"}}, signerName="example.com/a")
+    managed.update(requests, None, live, "author", T1)
+    status = {"certificate": "YQ==", "conditions": [{"type": "Failed", "status": "True"}]}
+    wanted = config(requests, signerName="example.com/b") | {"status": status}
+    applied = apply(requests, live, wanted, "other", False, T2, subresource)
+    managed.update(requests, live, wanted, "other", T2, subresource)
+    for done in applied, wanted:
+        (entry,) = (one for one in done["metadata"]["managedFields"] if one["manager"] == "other")
+        assert {name: below.keys() - {"."} for name, below in entry["fieldsV1"].items()} == {"f:status": {owned}}

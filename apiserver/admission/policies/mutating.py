@@ -1,5 +1,6 @@
 """MutatingAdmissionPolicies: their expressions return a JSON patch, or a configuration to apply."""
 
+from collections.abc import Iterator
 from typing import Any
 
 from apimachinery import Obj
@@ -84,7 +85,7 @@ def patched(obj: Obj, operations: list[Any]) -> Obj:
     return result
 
 
-def applied(obj: Obj, configuration: Any, info: ResourceInfo, root: Field) -> Obj:
+def applied(obj: Obj, configuration: Any, info: ResourceInfo) -> Obj:
     """The object with the configuration merged into it, as server-side apply would. Raises Failed."""
     try:
         check_names(configuration, OBJECT.name)
@@ -98,10 +99,10 @@ def applied(obj: Obj, configuration: Any, info: ResourceInfo, root: Field) -> Ob
         name = decoded.unknown[0].partition(" field ")[2].strip('"')
         what = "error applying patch: failed to convert patch object to typed object"
         raise Failed(f"{what}: .{name}: field not declared in schema")
-    whole = _atomic(wanted, root, "")
-    if whole:
+    root = managed.root(info)
+    if whole := ", ".join(_atomic(wanted, root, "")):
         what = "may not mutate atomic arrays, maps or structs"
-        raise Failed(f"error applying patch: invalid ApplyConfiguration: {what}: {', '.join(whole)}")
+        raise Failed(f"error applying patch: invalid ApplyConfiguration: {what}: {whole}")
     try:
         result: Obj = granular.merge(obj, decoded.obj, root)
     except granular.KeyMissing as error:
@@ -109,20 +110,18 @@ def applied(obj: Obj, configuration: Any, info: ResourceInfo, root: Field) -> Ob
     return result
 
 
-def _atomic(value: Any, field: Field, path: str) -> list[str]:
+def _atomic(value: Any, field: Field, path: str) -> Iterator[str]:
     """The atomic lists and maps in a configuration, which would replace more than the configuration names."""
     if isinstance(value, dict):
-        found = [] if granular.is_map(value, field) or not path else [path]
+        if path and not granular.is_map(value, field):
+            yield path
         for name, one in value.items():
-            found += _atomic(one, granular.child_of(field, name), f"{path}.{name}")
-        return found
-    if isinstance(value, list):
-        found = [] if granular.is_list(value, field) else [path]
-        if granular.is_list(value, field):
-            for index, one in enumerate(value):
-                found += _atomic(one, granular.item_of(field), f"{path}[{index}]")
-        return found
-    return []
+            yield from _atomic(one, granular.child_of(field, name), f"{path}.{name}")
+    elif granular.is_list(value, field):
+        for index, one in enumerate(value):
+            yield from _atomic(one, granular.item_of(field), f"{path}[{index}]")
+    elif isinstance(value, list):
+        yield path
 
 
 async def mutate(store: Store[MutatingPolicy], authorizer: Authorizer, request: AdmissionRequest, turn: Turn) -> None:
@@ -175,7 +174,8 @@ async def _invoke(
 async def _put(kind: str, made: Any, info: ResourceInfo, request: AdmissionRequest) -> None:
     obj, _ = await seen_as(info, request)
     assert obj is not None
-    new = applied(obj, made, info, managed.root(info)) if kind == APPLY else patched(obj, made)
+    body = info if request.kind is None else ResourceInfo(*request.kind, plural=info.plural)
+    new = applied(obj, made, body) if kind == APPLY else patched(obj, made)
     if new is not obj:
         await replace(request, info, new, strict=True)
 

@@ -11,7 +11,15 @@ import pytest
 
 from apimachinery import Obj
 from tests.integration.apiserver.custom_kinds import MERGE, SPEC, collection, crontab, definition, establish, version
-from tests.integration.apiserver.test_admission_webhooks import REGISTRATION, allow, hook, maps, registered, webhook
+from tests.integration.apiserver.test_admission_webhooks import (
+    REGISTRATION,
+    allow,
+    hook,
+    maps,
+    registered,
+    rule,
+    webhook,
+)
 from tests.integration.apiserver.test_verbs import config_map, pod
 from tests.integration.cluster_parts import caught_up
 
@@ -345,6 +353,11 @@ def test_mutations_that_fail(api: httpx.Client, namespace: str, maps: str) -> No
         )
     with mutating(api, "broken", namespace, broken, failurePolicy="Ignore"):
         assert api.post(maps, json=config_map("m")).status_code == 201
+    owner = "Object.metadata.ownerReferences{uid: 'u', name: 'n'}"
+    whole = configuration(f"Object{{metadata: Object.metadata{{ownerReferences: [{owner}], managedFields: []}}}}")
+    with mutating(api, "whole", namespace, whole):
+        said = api.post(maps, json=config_map("n")).json()["message"]
+        assert said.endswith("structs: .metadata.ownerReferences[0], .metadata.managedFields")
     untouched = json_patch('[JSONPatch{op: "test", path: "/metadata/name", value: "z"}]')
     with mutating(api, "tested", namespace, untouched):
         assert api.post(maps, json=config_map("n")).status_code == 201
@@ -407,3 +420,13 @@ def test_rules_of_custom_kinds_and_policies_about_them(api: httpx.Client, namesp
         assert api.patch(f"{path}/a", json={"spec": {"high": 6}}, headers=MERGE).status_code == 200
         wide = api.patch(f"{path}/a", json={"spec": {"high": 60}}, headers=MERGE)
         assert "denied request" in wide.json()["message"]
+
+
+def test_a_configuration_changes_the_body_of_a_subresource_as_its_own_kind(api: httpx.Client, namespace: str) -> None:
+    pods = f"/api/v1/namespaces/{namespace}/pods"
+    api.post(pods, json=pod("p"))
+    noted = configuration("Object{metadata: Object.metadata{annotations: {'kind': object.kind}}}")
+    constraints = {"resourceRules": [rule("pods/binding", operations=("CREATE",))]}
+    with mutating(api, "bound", namespace, noted, noted, matchConstraints=constraints):
+        assert api.post(f"{pods}/p/binding", json={"metadata": {"name": "p"}, "target": {"name": "n"}}).is_success
+    assert api.get(f"{pods}/p").json()["metadata"]["annotations"] == {"kind": "Binding"}

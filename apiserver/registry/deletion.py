@@ -132,6 +132,14 @@ def _shorten(metadata: Obj, grace: int, now: float) -> None:
     metadata["deletionGracePeriodSeconds"] = grace
 
 
+def told(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
+    """What admission sees in the options of a pod's deletion: the grace period, also if the client has named none."""
+    if info.group_resource == "pods" and not obj["metadata"].get("deletionTimestamp"):
+        return {"gracePeriodSeconds": _grace(info, obj, options)}
+    running = obj["metadata"].get("deletionGracePeriodSeconds")
+    return {"gracePeriodSeconds": running} if running and options.grace is None else {}
+
+
 def _grace(info: ResourceInfo, obj: Obj, options: Options) -> int:
     """Only pods have a grace period, and only those that a kubelet runs."""
     if info.group_resource != "pods" or not (obj.get("spec") or {}).get("nodeName") or has_ended(obj):

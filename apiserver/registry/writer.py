@@ -400,6 +400,8 @@ class Writer:
         if write.admit:
             judged = versions.from_stored(info.stable or info, old)
             request = admission_request(Operation.DELETE, info, "", None, judged, write)
+            if write.verb == "delete":
+                request.options = {**write.options, **deletion.told(info, old, options)}
             await self.admission.mutate(request)
             await self.admission.validate(request)
         decision = deletion.decide(info, old, options, self._clock.now())

@@ -430,3 +430,15 @@ def test_a_configuration_changes_the_body_of_a_subresource_as_its_own_kind(api: 
     with mutating(api, "bound", namespace, noted, noted, matchConstraints=constraints):
         assert api.post(f"{pods}/p/binding", json={"metadata": {"name": "p"}, "target": {"name": "n"}}).is_success
     assert api.get(f"{pods}/p").json()["metadata"]["annotations"] == {"kind": "Binding"}
+
+
+def test_admission_sees_the_grace_period_that_a_deleted_pod_gets(api: httpx.Client, namespace: str) -> None:
+    pods = f"/api/v1/namespaces/{namespace}/pods"
+    api.post(pods, json=pod("p", nodeName="n", terminationGracePeriodSeconds=70))
+    api.post(pods, json=pod("unbound"))
+    told = validation("false", messageExpression="'grace ' + string(request.options.gracePeriodSeconds)")
+    spec = {"matchConstraints": {"resourceRules": [rule("pods", operations=("DELETE",))]}, "validations": [told]}
+    with policy(api, "grace", namespace, spec, {"validationActions": ["Warn"]}):
+        for path, grace in ("p", 70), ("p", 70), ("p?gracePeriodSeconds=5", 5), ("unbound?gracePeriodSeconds=5", 0):
+            assert api.delete(f"{pods}/{path}").headers["warning"].endswith(f'grace {grace}"')
+        assert "grace 5" not in api.delete(pods).headers["warning"], "a collection's options are as they were sent"

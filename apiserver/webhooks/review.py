@@ -86,10 +86,7 @@ def namespace_of(request: AdmissionRequest) -> str:
 
 
 def _kind(request: AdmissionRequest, info: ResourceInfo) -> Obj:
-    if request.kind is not None:
-        group, version, kind = request.kind
-    else:
-        group, version, kind = info.group, info.version, info.kind
+    group, version, kind = request.kind or info.gvk
     return {"group": group, "version": version, "kind": kind}
 
 

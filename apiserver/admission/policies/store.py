@@ -5,6 +5,7 @@ Kept up to date from the watch cache. If no rule matches, a request costs one di
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from apimachinery import Obj
@@ -89,16 +90,12 @@ class CompiledPolicy:
         self.constraints = Constraints.of(self.spec.get("matchConstraints"))
         self.fails = self.spec.get("failurePolicy") != "Ignore"
         self.param_kind: Obj | None = self.spec.get("paramKind")
-        self._conditions: MatchConditions | None = None
 
-    @property
+    @cached_property
     def conditions(self) -> "MatchConditions":
-        if self._conditions is None:
-            from kinds.admissionregistration.expressions.conditions import MatchConditions
+        from kinds.admissionregistration.expressions.conditions import MatchConditions
 
-            listed = self.spec.get("matchConditions") or ()
-            self._conditions = MatchConditions(listed, params=self.param_kind is not None)
-        return self._conditions
+        return MatchConditions(self.spec.get("matchConditions") or (), params=self.param_kind is not None)
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ binding says.
 import logging
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from functools import cached_property, partial
 from typing import Any
 
 import orjson
@@ -51,15 +52,9 @@ class PolicyResult:
 class ValidatingPolicy(CompiledPolicy):
     """A policy with its validations and annotations."""
 
-    def __init__(self, obj: Obj) -> None:
-        super().__init__(obj)
-        self._compiled: _Programs | None = None
-
-    @property
+    @cached_property
     def programs(self) -> "_Programs":
-        if self._compiled is None:
-            self._compiled = _Programs(self.spec)
-        return self._compiled
+        return _Programs(self.spec)
 
     def judge(self, known: Bindings) -> PolicyResult:
         """May raise `Undecided`; the caller then fetches the authorizer's answer and calls again."""
@@ -164,7 +159,8 @@ class Enforcement:
                 if invocation.policy.fails:
                     denials.append((invocation, PolicyDecision(invocation.problem)))
                 continue
-            verdict = await self._judge(invocation, request, answers)
+            known = await bindings_of(invocation, request, answers, self._store.objects)
+            verdict = await settled(partial(invocation.policy.judge, known), answers)
             denials += _act(invocation, verdict, request, audited)
             for key, value in verdict.annotations.items():
                 values = annotations.setdefault(f"{invocation.policy.name}/{key}", [])
@@ -175,12 +171,6 @@ class Enforcement:
             request.annotations[FAILURES] = orjson.dumps(audited[:MOST_FAILURES]).decode()
         if denials:
             raise _denial(request, *denials[0])
-
-    async def _judge(
-        self, invocation: Invocation[ValidatingPolicy], request: AdmissionRequest, answers: Answers
-    ) -> PolicyResult:
-        known = await bindings_of(invocation, request, answers, self._store.objects)
-        return await settled(lambda: invocation.policy.judge(known), answers)
 
 
 def _act(

@@ -489,18 +489,20 @@ async def test_external_addresses_can_be_forbidden(objects: MemoryObjects, chain
 
 
 async def test_the_audit_log_gets_all_that_policies_complain_of() -> None:
-    class Judged(Enforcement):
-        async def _judge(self, invocation: Any, *rest: Any) -> PolicyResult:
-            return PolicyResult([PolicyDecision("too small"), PolicyDecision(), PolicyDecision("too late")])
+    result = PolicyResult([PolicyDecision("too small"), PolicyDecision(), PolicyDecision("too late")])
+    policy = SimpleNamespace(name="p", param_kind=None, judge=lambda _: result)
 
     class Policies:
+        objects = None
+
         async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Any]:
             for name in [str(number) for number in range(30)]:
                 binding = Binding(name, Constraints(), None, ("Audit",))
-                yield SimpleNamespace(problem="", policy=SimpleNamespace(name="p"), binding=binding)
+                yield SimpleNamespace(problem="", policy=policy, binding=binding, seen=request.info)
 
     asked, unused = request("pods", pod()), SimpleNamespace()
-    enforcement: Any = Judged(*(Policies(), unused))  # type: ignore[arg-type]
+    asked.namespace = ""
+    enforcement: Any = Enforcement(*(Policies(), unused))  # type: ignore[arg-type]
     await enforcement.validate(asked)
     found = orjson.loads(asked.annotations[FAILURES])
     assert len(found) == 50

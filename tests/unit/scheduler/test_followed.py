@@ -89,7 +89,7 @@ def test_volumes_of_other_claims_are_not_looked_at() -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_what_is_known_is_what_the_present_objects_say(seed: int) -> None:
+async def test_what_is_known_is_what_the_present_objects_say(seed: int) -> None:
     rng = random.Random(seed)
     followed = Followed()
     present: dict[tuple[str, str], dict[str, Any]] = {}
@@ -114,7 +114,7 @@ def test_what_is_known_is_what_the_present_objects_say(seed: int) -> None:
             if claim.status.allocation is None and rng.random() < 0.2:
                 uid = claim.metadata.uid
                 if uid in decided:
-                    followed.devices.forget([decided.pop(uid)])
+                    await followed.devices.forget([decided.pop(uid)], [])
                 else:
                     decided[uid] = Reservation(claim, allocation(rng))
                     followed.devices.assume([decided[uid]])

@@ -187,7 +187,7 @@ class GarbageCollector(Syncer):
             gone = {owner.uid for owner in (*dangling, *waiting)}
             await self._write(vertex, "ownerReferences", [owner for owner in solid if owner.uid not in gone])
             return
-        if waiting and self._closes_a_circle(vertex):
+        if waiting and self._graph.closes_a_circle(vertex):
             free = [structs.replace(o, blockOwnerDeletion=o.blockOwnerDeletion and False) for o in vertex.owners]
             await self._write(vertex, "ownerReferences", free)
             return  # the change will enqueue it again
@@ -215,13 +215,6 @@ class GarbageCollector(Syncer):
         if above is not None:
             above.absent_at = path
         return True
-
-    def _closes_a_circle(self, vertex: Vertex) -> bool:
-        """Whether its owners may in turn wait for it. Also true for some chains without a circle: it costs a patch."""
-        below = (self._graph.vertices.get(uid) for uid in vertex.dependents)
-        return any(owner.blockOwnerDeletion for owner in vertex.owners) and any(
-            dependent is not None and dependent.waits_for_dependents for dependent in below
-        )
 
     async def _write(self, vertex: Vertex, field: str, kept: Sequence[object]) -> None:
         """Replaces a list in the object's metadata, unless the object has changed."""

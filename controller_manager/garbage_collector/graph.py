@@ -153,6 +153,15 @@ class Graph:
         below = map(self.vertices.get, vertex.dependents)
         return [one for one in below if one is not None and not one.is_virtual and vertex.uid in _blocked(one)]
 
+    def closes_a_circle(self, vertex: Vertex) -> bool:
+        """Whether its dependents, or theirs, wait for it in turn."""
+        seen, left = set[str](), [vertex]
+        while left and vertex.uid not in seen:
+            below = [one for one in self.blocking(left.pop()) if one.uid not in seen]
+            seen.update(one.uid for one in below)
+            left += [one for one in below if one.waits_for_dependents]
+        return vertex.uid in seen
+
 
 def _blocked(vertex: Vertex) -> set[str]:
     return {owner.uid for owner in vertex.owners if owner.blockOwnerDeletion}

@@ -287,6 +287,23 @@ async def test_objects_that_own_each_other_in_a_circle_do_not_wait_for_ever() ->
     assert asked[0][2]["metadata"]["finalizers"] is None
 
 
+async def test_an_owner_waits_for_the_end_of_a_long_chain() -> None:
+    """As a Deployment for its ReplicaSet, whose pod waits for its claim."""
+    world = World()
+    for one in (("a",), ("b", "a"), ("c", "b")):
+        world.graph.observe(SETS, meta(*one, finalizers=[FOREGROUND], deleting=True))
+    world.graph.observe(PODS, meta("d", "c", deleting=True))
+    assert await world.look_at("uid-a", "uid-b", "uid-c", "uid-d") == []
+
+
+async def test_a_circle_is_opened_also_if_all_of_it_was_deleted_at_once() -> None:
+    world = World()
+    for one in (("a", "c"), ("b", "a"), ("c", "b")):
+        world.graph.observe(SETS, meta(*one, finalizers=[FOREGROUND], deleting=True))
+    ((_, _, body),) = await world.look_at("uid-b")
+    assert [one["blockOwnerDeletion"] for one in body["metadata"]["ownerReferences"]] == [False]
+
+
 async def test_an_apiserver_that_is_away_when_asked_for_its_kinds_is_asked_again() -> None:
     asked = 0
 

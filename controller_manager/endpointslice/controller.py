@@ -91,7 +91,7 @@ class EndpointSliceController(Controller):
         if service is None or service.spec.type == "ExternalName" or not service.spec.selector:
             self._balanced.discard(key)
             return NOTHING
-        if FOREGROUND in service.metadata.finalizers:  # its slices are deleted first
+        if service.metadata.deletionTimestamp and FOREGROUND in service.metadata.finalizers:  # its slices go first
             return NOTHING
         existing = self._existing(service)
         wanted, lost = self._wanted(service, existing)

@@ -119,6 +119,14 @@ def test_a_service_made_again_keeps_the_slices_of_its_forerunner() -> None:
     )
 
 
+def test_a_service_that_is_only_meant_to_be_deleted_in_the_foreground_gets_slices() -> None:
+    caches, controller, _ = setting(pod("a"))
+    marked = service()
+    marked["metadata"]["finalizers"] = ["foregroundDeletion"]
+    caches.put(SERVICES, marked)
+    assert creates(controller.reconcile("x/web", NOW))
+
+
 @pytest.mark.parametrize(("finalizer", "is_followed"), [("example.com/balancer", True), ("foregroundDeletion", False)])
 def test_a_service_that_waits_for_its_end_still_leads_to_its_pods(finalizer: str, is_followed: bool) -> None:
     caches, controller, older = setting(pod("a"))

@@ -120,8 +120,8 @@ class Kinds:
         if anew or (group, kind) not in self._known:
             self._known = {}
             for one in await resources(self._client):
-                self._known.setdefault((one.group, one.kind), []).append(one)
-        found = self._known.get((group, kind))
-        if not found:
+                for spelled in {one.kind, one.kind.lower()}:  # as upstream's RESTMapper
+                    self._known.setdefault((one.group, spelled), []).append(one)
+        if (group, kind) not in self._known:
             raise LookupError(f'no matches for kind "{kind}" in group "{group}"')
-        return found
+        return self._known[group, kind]

@@ -80,7 +80,7 @@ class GarbageCollector(Syncer):
     async def _follow_once(self) -> None:
         stale: set[str] = set()
         served = await discovery.resources(self._client, stale, all_versions=True)
-        self._graph.served = {(r.api_version, r.kind): r for r in served}
+        self._graph.served = {(r.api_version, kind): r for r in served for kind in (r.kind, r.kind.lower())}
         preferred = {(r.group, r.plural): r for r in reversed(served)}  # the first of each stays
         found = {r.collection: r for name, r in preferred.items() if name not in IGNORED and set(r.verbs) >= NEEDED}
         # A kind whose server does not answer at the moment still has its objects.

@@ -58,7 +58,7 @@ class Graph:
 
     def __init__(self) -> None:
         self.vertices: dict[str, Vertex] = {}
-        #: Everything that is served, in all versions, by apiVersion and kind.
+        #: Everything that is served, in all versions, by apiVersion and kind; as in upstream, also in lower case.
         self.served: dict[tuple[str, str], Resource] = {}
         #: New references into another namespace, or from outside of all into one. Whoever reports them clears the list.
         self.misplaced: list[tuple[Vertex, OwnerReference]] = []

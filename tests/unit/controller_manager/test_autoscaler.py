@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import dataclasses
 import functools
 import json
 from pathlib import Path
@@ -150,6 +151,14 @@ async def test_a_scale_that_others_change_is_written_again() -> None:
     for path, obj in objects("up", CASES["up"], NOW):
         cluster.put(path, obj)
     cluster.conflicts = 2
+    await cluster.controller.sync(f"{NAMESPACE}/up", NOW)
+    assert cluster.events["up"] == FACTS["up"]["events"]
+
+
+async def test_the_kind_of_the_target_may_be_written_in_lower_case() -> None:
+    cluster = Cluster()
+    for path, obj in objects("up", dataclasses.replace(CASES["up"], target={"kind": "deployment"}), NOW):
+        cluster.put(path, obj)
     await cluster.controller.sync(f"{NAMESPACE}/up", NOW)
     assert cluster.events["up"] == FACTS["up"]["events"]
 

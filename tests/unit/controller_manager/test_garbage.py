@@ -400,6 +400,14 @@ async def test_a_lease_goes_with_its_owner(monkeypatch: pytest.MonkeyPatch) -> N
     assert [entry[:2] for entry in await world.look_at("uid-a")] == [("DELETE", "a")]
 
 
+async def test_the_kind_of_an_owner_may_be_written_in_lower_case(monkeypatch: pytest.MonkeyPatch) -> None:
+    world, owner = World(), OwnerReference("apps/v1", "replicaset", "ghost", "uid-ghost")
+    following = await learn(world, monkeypatch, SERVED["apps/v1", "ReplicaSet"])
+    show(world, SETS, structs.replace(meta("a"), ownerReferences=(owner,)))
+    await following
+    assert [entry[:2] for entry in await world.look_at("uid-a")] == [("DELETE", "a")]
+
+
 async def test_it_learns_owners_from_what_other_controllers_watch(monkeypatch: pytest.MonkeyPatch) -> None:
     views: dict[str, Any] = {}
     follow = Informers.of

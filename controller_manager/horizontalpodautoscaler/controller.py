@@ -186,7 +186,8 @@ class HorizontalPodAutoscalerController(Syncer):
         try:
             if target.apiVersion.count("/") > 1:
                 raise LookupError(f"unexpected GroupVersion string: {target.apiVersion}")
-            for resource in await self._kinds.find(target.apiVersion.rpartition("/")[0], target.kind):
+            anew = any(one.reason == "FailedGetScale" for one in this.conditions)  # the known version may be gone
+            for resource in await self._kinds.find(target.apiVersion.rpartition("/")[0], target.kind, anew):
                 path = f"{resource.path(namespace, target.name)}/scale"
                 try:
                     return path, await self._client.get(path)

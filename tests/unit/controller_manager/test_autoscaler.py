@@ -24,7 +24,7 @@ from controller_manager.horizontalpodautoscaler.replicas import Unknown
 from controller_manager.horizontalpodautoscaler.sources import Sources
 from controller_manager.horizontalpodautoscaler.views import Autoscaler, Behavior, Rules, ScalingPolicy
 from kinds.autoscaling.horizontal_pod_autoscaler.kind import horizontal_pod_autoscaler
-from kubeclient.discovery import Kinds
+from kubeclient.discovery import Kinds, Resource
 from kubeclient.events import EventRecorder
 from kubeclient.informer import Informers
 from kubeclient.kubeconfig import KubeConfig
@@ -161,6 +161,24 @@ async def test_the_kind_of_the_target_may_be_written_in_lower_case() -> None:
         cluster.put(path, obj)
     await cluster.controller.sync(f"{NAMESPACE}/up", NOW)
     assert cluster.events["up"] == FACTS["up"]["events"]
+
+
+async def test_a_target_is_found_again_when_its_kind_has_another_version(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As after the upgrade of an operator."""
+    cluster = Cluster()
+    *_, (path, autoscaler) = made = objects("up", CASES["up"], NOW)
+    for at, obj in made:
+        cluster.put(at, obj)
+
+    async def earlier(client: RestClient) -> list[Resource]:
+        return [Resource("apps", "v1beta1", "deployments", "Deployment", True, ())]
+
+    with monkeypatch.context() as patch:
+        patch.setattr("kubeclient.discovery.resources", earlier)
+        await cluster.controller.sync(f"{NAMESPACE}/up", NOW)
+    cluster.put(path, autoscaler)
+    await cluster.controller.sync(f"{NAMESPACE}/up", NOW + 15)
+    assert cluster.events["up"][1:] == FACTS["up"]["events"]
 
 
 async def test_to_zero_and_back(monkeypatch: pytest.MonkeyPatch) -> None:

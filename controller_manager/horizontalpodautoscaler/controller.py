@@ -92,6 +92,7 @@ class HorizontalPodAutoscalerController(Syncer):
         self._client = client
         self._recorder = recorder
         self._settings = settings
+        self.max_delay = settings.period
         self._kinds = Kinds(client)
         self._sources = Sources(client, self._kinds)
         self._uids: dict[str, str] = {}

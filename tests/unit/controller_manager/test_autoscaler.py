@@ -26,9 +26,11 @@ from controller_manager.horizontalpodautoscaler.views import Autoscaler, Behavio
 from kinds.autoscaling.horizontal_pod_autoscaler.kind import horizontal_pod_autoscaler
 from kubeclient.discovery import Kinds, Resource
 from kubeclient.events import EventRecorder
+from kubeclient.executor import Executor
 from kubeclient.informer import Informers
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient, WatchEvent
+from kubeclient.runner import ControllerRunner
 from tests.manual_clock import ManualClock
 from tests.unit.controller_manager.autoscaler_cases import CASES, NAMESPACE, Case, Pod, cpu, named, objects, served
 
@@ -179,6 +181,17 @@ async def test_a_target_is_found_again_when_its_kind_has_another_version(monkeyp
     cluster.put(path, autoscaler)
     await cluster.controller.sync(f"{NAMESPACE}/up", NOW + 15)
     assert cluster.events["up"][1:] == FACTS["up"]["events"]
+
+
+async def test_after_many_failures_it_still_looks_once_a_period(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As while a webhook that is down refuses its status."""
+    cluster, clock = Cluster(), ManualClock(NOW)
+    runner = ControllerRunner(cluster.controller, cast(Executor, None), clock)
+    waits: list[float] = []
+    monkeypatch.setattr(runner.queue, "add_after", lambda key, seconds: waits.append(seconds))
+    for _ in range(30):
+        runner._failed(f"{NAMESPACE}/up", errors.StatusError(500, "InternalError", "failed calling webhook"))
+    assert max(waits) == AutoscalerSettings().period
 
 
 async def test_to_zero_and_back(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -38,7 +38,7 @@ class TokenCleaner(Controller):
             return NOTHING
         if end > now:
             return Plan(requeue_after=end - now)
-        path = f"/api/v1/namespaces/{NAMESPACE}/secrets/{secret.metadata.name}"
+        path = secret.metadata.path(self._secrets.path)
         return Plan([[Delete(path, secret.metadata.uid, secret.metadata.resourceVersion)]])
 
 
@@ -67,8 +67,7 @@ class BootstrapSigner(Syncer):
             wanted[SIGNATURE_PREFIX + token.identifier] = signature(content, token.identifier, token.secret)
             ends += [token.expires] if token.expires is not None else []
         if wanted != {key: text for key, text in found.data.items() if key.startswith(SIGNATURE_PREFIX)}:
-            namespace, _, name = key.partition("/")
-            path = f"/api/v1/namespaces/{namespace}/configmaps/{name}"
+            path = found.metadata.path(self._maps.path)
             # Replaces the whole object, since this controller's Role only allows `update`. Retried after a conflict.
             current = await self._client.get(path)
             rest = {k: v for k, v in (current.get("data") or {}).items() if not k.startswith(SIGNATURE_PREFIX)}

@@ -15,7 +15,7 @@ import msgspec
 
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
-from controller_manager.conditions import set_condition
+from controller_manager.conditions import set_condition, to_json
 from controller_manager.disruption.health import DELETION_TIMEOUT, Budget, BudgetHealth, BudgetStatus, assess
 from controller_manager.ownership import OwnerKind
 from controller_manager.statefulset.identity import StatefulSet
@@ -213,5 +213,4 @@ def _marked(budget: Budget, status: str, reason: str, message: str, generation: 
 
 
 def _as_json(mark: Condition) -> dict[str, Any]:
-    kept = {key: value for key, value in msgspec.to_builtins(mark).items() if value is not None}
-    return {key: value for key, value in kept.items() if value != "" or key == "message"}
+    return {"message": "", **to_json([mark])[0]}

@@ -149,9 +149,7 @@ class GarbageCollector(Syncer):
             for uid in list(vertex.dependents):
                 dependent = self._graph.vertices.get(uid)
                 if dependent is not None and not dependent.is_virtual:
-                    await self._write(
-                        dependent, "ownerReferences", [o for o in dependent.owners if o.uid != vertex.uid]
-                    )
+                    await self._write(dependent, "ownerReferences", [o for o in dependent.owners if o.uid != key])
             await self._remove_finalizer(vertex, ORPHAN)
             return None
         if vertex.waits_for_dependents:

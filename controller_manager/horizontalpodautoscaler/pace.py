@@ -68,8 +68,7 @@ def next_step(
     if behavior is None:
         stable = max([wanted, *(replicas for at, replicas in history.wanted if at >= now - window)])
         held = HELD_DOWN
-        limit = max(UP_FACTOR * current, UP_MINIMUM)
-        replicas, reason = _bounded(stable, allowed, limit, None)
+        replicas, reason = _bounded(stable, allowed, max(UP_FACTOR * current, UP_MINIMUM), None)
     else:
         own = behavior.scaleDown.stabilizationWindowSeconds
         down_window = window if own is None else own

@@ -74,8 +74,7 @@ class Sources:
                     whole = f"{described.kind}.{group}" if group else described.kind
                     problem = f"unable to map kind {whole} to resource: {error}"
                     raise Unknown(f"unable to fetch metrics from custom metrics API: {problem}") from error
-                resource = f"{found.plural}.{group}" if group else found.plural
-                path = f"{base}/{resource}/{quote(described.name, safe='')}/{quote(metric.name, safe='')}"
+                path = f"{base}/{found.group_resource}/{quote(described.name, safe='')}/{quote(metric.name, safe='')}"
             items = await self._items(path, {"metricLabelSelector": text_of(metric)}, "custom", single=True)
         except Unknown as error:
             place = f"{described.kind} {namespace}/{described.name}"

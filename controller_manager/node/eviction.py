@@ -84,10 +84,9 @@ class TaintEvictionController(Evictor):
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def on_node(old: Node | None, new: Node | None) -> None:
-            if new is None or (old is not None and old.spec.taints == new.spec.taints):
-                return
-            for pod in self._pods.indexed("node", new.metadata.name):
-                enqueue(pod.metadata.key)
+            if new is not None and (old is None or old.spec.taints != new.spec.taints):
+                for pod in self._pods.indexed("node", new.metadata.name):
+                    enqueue(pod.metadata.key)
 
         def on_pod(old: Pod | None, new: Pod | None) -> None:
             if new is None:

@@ -101,7 +101,7 @@ def _is_out_of_service(node: Node) -> bool:
 
 def _force(pod: Pod, orphaned_at: float | None = None) -> list[Action]:
     """Marks the pod as failed, so that owners and watchers see it, and deletes it without waiting for a kubelet."""
-    path = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}"
+    path = pod.metadata.path("/api/v1/pods")
     actions: list[Action] = []
     if not pod.is_terminal:
         generation = pod.metadata.generation

@@ -268,7 +268,7 @@ class ResourceCache:
         pending, self._pending = self._pending, []
         for key, value, mod, lease, seen in pending:
             if mod > revision:
-                self.apply(key, value, mod, lease, seen)
+                ResourceCache.apply(self, key, value, mod, lease, seen)  # a subclass would queue it behind later ones
 
     def _tell_differences(
         self, old: dict[str, CacheEntry], fresh: dict[str, CacheEntry], revision: int, now: float

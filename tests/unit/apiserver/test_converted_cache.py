@@ -97,3 +97,16 @@ async def test_whoever_waits_hears_why_it_failed() -> None:
     assert (given.given_up, closed) == (1, [True])
     with pytest.raises(ValueError, match="no way"):
         await given.cache.progress()
+
+
+async def test_a_change_during_the_first_read_does_not_undo_a_later_one() -> None:
+    """An object is created while the store is read, and deleted while the webhook converts what was read."""
+    given = Given()
+    cache = given.cache
+    cache.apply("b", value("b"), 6, 0, 0.0)
+    cache.load([("a", value("a"), 3, 0)], 5, 0.0)
+    cache.apply("b", None, 7, 0, 0.0)
+    given.webhook.free.set()
+    await settle(cache, 7)
+    assert list(cache.entries) == ["a"]
+    assert [(one.type, one.revision) for one in cache.changes] == [("ADDED", 6), ("DELETED", 7)]

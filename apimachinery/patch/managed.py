@@ -220,9 +220,9 @@ def compared(info: ResourceInfo, managers: Managers, before: Any, after: Any, ig
     """The differences in all versions in which managers have written the object."""
     equal = eq if info.custom is None else same  # other kinds have no field for both 1 and true
     found = granular.compare(before, after, root(info), equal).without(ignored)
-    versions = {one.api_version for one in managers.values()} - {info.api_version}
     # Without any conversion, the versions of a custom kind may still differ in what is atomic.
-    for version in versions if info.custom is not None else versions.intersection(info.strategy.conversions):
+    known = [one.api_version for one in info.custom.versions.values()] if info.custom else info.strategy.conversions
+    for version in {one.api_version for one in managers.values()}.intersection(known) - {info.api_version}:
         old, new = (
             info.convert({"apiVersion": info.api_version, "kind": info.kind, **one}, version) for one in (before, after)
         )

@@ -5,13 +5,14 @@ from __future__ import annotations
 from contextlib import nullcontext
 from dataclasses import replace
 from typing import Any
+from unittest.mock import Mock
 
 import orjson
 import pytest
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apimachinery.patch import managed
+from apimachinery.patch import granular, managed
 from apimachinery.patch.apply import apply
 from apimachinery.patch.last_applied import ANNOTATION
 from apimachinery.resources import ResourceInfo
@@ -168,3 +169,17 @@ def test_signers_own_only_the_certificate_of_a_request_and_approvers_only_its_co
     for done in applied, wanted:
         (entry,) = (one for one in done["metadata"]["managedFields"] if one["manager"] == "other")
         assert {name: below.keys() - {"."} for name, below in entry["fieldsV1"].items()} == {"f:status": {owned}}
+
+
+def test_versions_that_a_client_has_made_up_cost_no_comparisons(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A client can write thousands of managers into an object, and each comparison reads all of it."""
+    info, _ = things(SET, TEXTS)
+    live = apply(info, None, config(info, part=["a"]), "first", False, T1)
+    (entry,) = live["metadata"]["managedFields"]
+    live["metadata"]["managedFields"] = [
+        {**entry, "manager": f"m{n}", "apiVersion": f"example.com/v{n}"} for n in range(1, 50)
+    ]
+    compare = Mock(wraps=granular.compare)
+    monkeypatch.setattr(granular, "compare", compare)
+    managed.update(info, live, {**live, "metadata": dict(live["metadata"]), "spec": {"part": ["b"]}}, "second", T2)
+    assert compare.call_count == 2

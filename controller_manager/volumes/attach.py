@@ -55,8 +55,7 @@ class AttachDetachController(Controller):
         self._pods.add_key_handler(enqueue, _node_with_claims)
 
         def users(name: str) -> list[str]:
-            volume = self._volumes.get(name)
-            return [pod.spec.nodeName for pod in self._users(volume)] if volume is not None else []
+            return [pod.spec.nodeName for one in self._twins(self._volumes.get(name)) for pod in self._users(one)]
 
         def of_attachment(one: volumes.Attachment) -> list[str]:  # pods of other nodes may wait for its end
             return [one.spec.nodeName, *users(one.spec.source.persistentVolumeName)]
@@ -116,11 +115,14 @@ class AttachDetachController(Controller):
     def _users(self, volume: volumes.Volume) -> list[Pod]:
         return self._pods.indexed("attachable", volume.spec.claimRef.key) if volume.spec.claimRef is not None else []
 
+    def _twins(self, volume: volumes.Volume | None) -> list[volumes.Volume]:
+        """All volumes that name its disk, itself among them."""
+        return self._volumes.indexed("disk", volume.spec.csi.unique_name) if volume and volume.spec.csi else []
+
     def _attach(self, volume: volumes.Volume, node: str) -> list[Action]:
         """Does nothing if another node has a volume that only one may have."""
         assert volume.spec.csi is not None
-        name = volume.metadata.name
-        twins = {one.metadata.name for one in self._volumes.indexed("disk", volume.spec.csi.unique_name)}
+        name, twins = volume.metadata.name, {one.metadata.name for one in self._twins(volume)}
         is_taken = any(self._attachments.indexed("volume", one) for one in twins)
         is_taken = is_taken or any(twins & asked for asked in self._asked.values())
         if SHARED.isdisjoint(volume.spec.accessModes) and is_taken:

@@ -306,5 +306,4 @@ def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
     assert world.attachments == {"a": ""}
     world.drop(PODS, "one")
     world.turn()
-    world.step("b")
-    assert world.attachments == {"b": ""}
+    assert world.attachments == {"b": ""}, "the end of the attachment wakes the node that waits"

@@ -7,7 +7,6 @@ which TLS libraries read only from files: theirs is never on a disk.
 from __future__ import annotations
 
 import base64
-import binascii
 import contextlib
 import math
 import os
@@ -153,7 +152,7 @@ def _data(entry: Mapping[str, Any], key: str, path: Path) -> bytes | None:
     if inline := entry.get(f"{key}-data"):
         try:
             return base64.b64decode("".join(str(inline).splitlines()), validate=True)  # `base64` breaks its lines
-        except (binascii.Error, ValueError) as error:
+        except ValueError as error:
             raise KubeConfigError(f"kubeconfig {path}: {key}-data is not base64") from error
     file = _file(entry, key, path)
     if file is None:

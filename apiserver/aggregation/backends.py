@@ -6,7 +6,6 @@ Service.
 
 import asyncio
 import base64
-import binascii
 import logging
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -150,7 +149,7 @@ def backend_of(obj: Obj) -> AggregatedServer:
     service = spec["service"]
     try:
         authority = base64.b64decode(spec.get("caBundle") or "", validate=True)
-    except (binascii.Error, ValueError):
+    except ValueError:
         authority = b"not base64"
     return AggregatedServer(
         obj["metadata"]["name"],

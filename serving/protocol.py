@@ -101,6 +101,8 @@ class ServiceProtocol(HttpToolsProtocol):
         self.outbox = server_state.outbox
         self._extensions: dict[str, Any] = {}
         self._url = b""
+        #: The request whose turn it is. `cycle` is the last one that has arrived, and may wait in `pipeline`.
+        self._running: Cycle | None = None
         #: Bytes since the last part of a body or end of a request. The parser tells of a field only when it has ended.
         self._head_bytes = 0
         self._in_head = True
@@ -136,7 +138,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self._cancel_requests()
         # A cycle refers to its protocol. With a reference back, the connection and its TLS buffers, a quarter of a
         # megabyte, would stay until the garbage collector looks for them.
-        self.cycle = None
+        self.cycle = self._running = None
         self.flow.resume_writing()
         if exc is None:
             self.transport.close()
@@ -193,7 +195,7 @@ class ServiceProtocol(HttpToolsProtocol):
             self.flow.pause_reading()
 
     def _refuse(self, status: int, text: str) -> None:
-        if self.cycle is not None and not self.cycle.response_complete and self.cycle.response_started:
+        if self._running is not None and not self._running.response_complete and self._running.response_started:
             self.transport.close()
             return
         body = text.encode() + b"\n"
@@ -217,7 +219,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self.loop.call_later(LINGER_SECONDS, self.transport.close)
 
     def _cancel_requests(self) -> None:
-        for cycle in (self.cycle, *self.pipeline):
+        for cycle in (self._running, *self.pipeline):
             if cycle is not None:
                 cycle.disconnected = cycle.disconnected or not cycle.response_complete
                 cycle.wake()
@@ -297,6 +299,7 @@ class ServiceProtocol(HttpToolsProtocol):
         }
 
     def _start(self, cycle: Cycle) -> None:
+        self._running = cycle
         if self.state.polling is not None:
             self.state.polling.asked(self, not self.outbox.unanswered)
         self.outbox.unanswered += 1
@@ -378,7 +381,7 @@ class ServiceProtocol(HttpToolsProtocol):
     def hand_over(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if self._has_ended or self.transport.is_closing():
             raise ConnectionResetError("the client has gone before its connection was upgraded")
-        cycle, self.cycle = self.cycle, None
+        cycle, self.cycle, self._running = self.cycle, None, None
         assert cycle is not None
         cycle.disconnected = True  # the request's own code can write nothing more
         self.connections.discard(self)
@@ -397,10 +400,8 @@ class ServiceProtocol(HttpToolsProtocol):
         return reader, writer
 
     def abandon(self) -> None:
-        """Called when the server stops: cancels the connection's request without an answer."""
-        if self.cycle is not None:
-            self.cycle.disconnected = True
-            self.cycle.wake()
+        """Called when the server stops: cancels the connection's requests without an answer."""
+        self._cancel_requests()
         self.transport.close()
 
 

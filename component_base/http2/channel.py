@@ -91,9 +91,7 @@ class RequestStream:
 
     def cancel(self) -> None:
         """The reader of the responses gets those that have arrived, then RpcError CANCELLED."""
-        if self._call.status is None:
-            self._connection.reset(self._call, CANCEL)
-            self._call.finish(Code.CANCELLED, "the client has cancelled the call")
+        self._connection.end(self._call, Code.CANCELLED, "the client has cancelled the call")
 
     @property
     def is_blocked(self) -> bool:
@@ -151,19 +149,22 @@ class _ClientConnection(Http2Connection):
         return found
 
     def _expire(self, call: _Call) -> None:
-        if call.status is None:
+        self.end(call, Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+
+    def end(self, call: _Call, code: Code, message: str) -> None:
+        """Ends the call on both sides, unless it is over; what was not sent of it is dropped."""
+        if call.id in self.streams:
             self.reset(call, CANCEL)
-            call.finish(Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+        call.finish(code, message)
 
     def on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
         call: _Call | None = self.streams.get(stream_id)
         if call is None:
             return
-        outcome = _outcome(headers, ends)
-        if outcome is not None:
-            call.finish(*outcome)
-        if ends:
-            self.streams.pop(stream_id, None)
+        if ends and not call.unsent:
+            del self.streams[stream_id]
+        if (outcome := _outcome(headers, ends)) is not None:
+            self.end(call, *outcome)
 
     def on_whole(self, stream_id: int, response: bytes) -> None:
         call: _Call | None = self.streams.pop(stream_id, None)
@@ -172,9 +173,8 @@ class _ClientConnection(Http2Connection):
             call.finish(Code.OK, "")
 
     def on_message(self, call: _Call) -> None:
-        if call.ended and call.status is None:
-            self.streams.pop(call.id, None)
-            call.finish(Code.INTERNAL, "the peer ended a call without a status")
+        if call.ended:
+            self.end(call, Code.INTERNAL, "the peer ended a call without a status")
         call.arrived()
 
     def on_reset(self, call: _Call, code: int) -> None:
@@ -184,14 +184,12 @@ class _ClientConnection(Http2Connection):
             call.finish(_RESETS.get(code, Code.INTERNAL), f"the peer reset the call (HTTP/2 code {code})")
 
     def on_too_large(self, call: _Call, size: int) -> None:
-        self.reset(call, CANCEL)
-        call.finish(Code.RESOURCE_EXHAUSTED, "a message is too large")
+        self.end(call, Code.RESOURCE_EXHAUSTED, "a message is too large")
 
     def on_goaway(self, last_stream_id: int) -> None:
         self.is_leaving = True
         for call in [call for call in self.streams.values() if call.id > last_stream_id]:
-            self.reset(call, CANCEL)
-            call.finish(Code.UNAVAILABLE, "the peer is shutting down")
+            self.end(call, Code.UNAVAILABLE, "the peer is shutting down")
         if not self.streams:
             self.close()
 
@@ -244,8 +242,7 @@ class _StreamedCall:
             self._sender.cancel()
         if self._limit is not None:
             self._limit.end(self._call)
-        if self._call.id in self._connection.streams:
-            self._connection.reset(self._call, CANCEL)
+        self._connection.end(self._call, Code.CANCELLED, "the client has cancelled the call")
 
 
 class Http2Channel:
@@ -475,8 +472,7 @@ async def _send(connection: _ClientConnection, call: _Call, requests: AsyncItera
             connection.send_after(call, frame(DATA, END_STREAM, call.id))
     except Exception as error:  # noqa: BLE001 - it is raised to the caller
         call.failure = error
-        connection.reset(call, CANCEL)
-        call.finish(Code.CANCELLED, "the requests ended by an error")
+        connection.end(call, Code.CANCELLED, "the requests ended by an error")
 
 
 def _extra(timeout: float | None, metadata: Mapping[str, str] | None) -> bytes:

@@ -1,0 +1,48 @@
+"""Calls that end while something of them is still on its way."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from component_base.http2 import headers as hpack
+from component_base.http2.channel import RequestStream, _ClientConnection
+from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, frame
+from component_base.rpc import Code
+from tests.unit.component_base.http2.test_strangers import Wire
+
+
+async def turns() -> None:
+    for _ in range(10):
+        await asyncio.sleep(0)
+
+
+@pytest.fixture
+async def client() -> AsyncIterator[_ClientConnection]:
+    connection = _ClientConnection(30.0)
+    connection.connection_made(Wire())  # type: ignore[arg-type]
+    yield connection
+    connection.connection_lost(None)
+
+
+async def test_requests_wait_no_longer_for_a_peer_that_has_refused_their_call(client: _ClientConnection) -> None:
+    call, _ = client.open(b"")
+    requests = RequestStream(client, call)
+    requests.send(bytes(1_000_000))
+    waiting = asyncio.ensure_future(requests.drained())
+    await turns()
+    client.data_received(frame(HEADERS, END_HEADERS | END_STREAM, call.id, hpack.encode((("grpc-status", "8"),))))
+    await turns()
+    assert call.status == (Code.RESOURCE_EXHAUSTED, "")
+    assert waiting.done()
+    assert not client._blocked, "the request would stay in memory as long as the connection"
+
+
+async def test_nothing_is_left_of_a_call_that_a_proxy_answers_with_a_page(client: _ClientConnection) -> None:
+    call, _ = client.open(b"")
+    client.data_received(frame(HEADERS, END_HEADERS, call.id, hpack.encode(((":status", "502"),))))
+    client.data_received(frame(DATA, END_STREAM, call.id, b"<html>Bad Gateway</html>"))
+    assert call.status == (Code.UNAVAILABLE, "the peer answered with HTTP status 502, not with gRPC")
+    assert not client.streams

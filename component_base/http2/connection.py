@@ -85,7 +85,7 @@ class Http2Stream:
         self.uncredited = 0
         self.unsent: deque[memoryview] = deque()
         self.tail = b""
-        self.room: asyncio.Future[None] | None = None
+        self.room: asyncio.Event | None = None
         self._arrival: asyncio.Future[None] | None = None
 
     def arrived(self) -> None:
@@ -103,8 +103,8 @@ class Http2Stream:
             self._arrival = None
 
     def sent(self) -> None:
-        if self.room is not None and not self.room.done():
-            self.room.set_result(None)
+        if self.room is not None:
+            self.room.set()
 
 
 class Http2Connection(asyncio.Protocol):
@@ -128,7 +128,7 @@ class Http2Connection(asyncio.Protocol):
         self._uncredited = 0
         self._blocked: dict[int, Http2Stream] = {}
         self.is_paused = False
-        self._resumed: asyncio.Future[None] | None = None
+        self._resumed = asyncio.Event()
         self.heard = True
         self.takes_whole = False
         self._resets = 0.0
@@ -183,8 +183,7 @@ class Http2Connection(asyncio.Protocol):
 
     def resume_writing(self) -> None:
         self.is_paused = False
-        if self._resumed is not None and not self._resumed.done():
-            self._resumed.set_result(None)
+        self._resumed.set()
         if not self.is_closed:
             self._pump_blocked()
 
@@ -472,19 +471,16 @@ class Http2Connection(asyncio.Protocol):
     async def drained(self, stream: Http2Stream) -> None:
         """Returns when the peer and the socket accept more."""
         while stream.unsent and not self.is_closed:
-            stream.room = self._loop.create_future()
-            try:
-                await stream.room
-            finally:
-                stream.room = None
+            stream.room = stream.room or asyncio.Event()  # several tasks may wait
+            stream.room.clear()
+            await stream.room.wait()
         await self.writable()
 
     async def writable(self) -> None:
         """Returns when the socket accepts more."""
         while self.is_paused and not self.is_closed:
-            if self._resumed is None or self._resumed.done():
-                self._resumed = self._loop.create_future()
-            await asyncio.shield(self._resumed)
+            self._resumed.clear()
+            await self._resumed.wait()
 
     def reset(self, stream: Http2Stream, code: int) -> None:
         self.streams.pop(stream.id, None)

@@ -277,8 +277,7 @@ class ServerConnection(Http2Connection):
         self.finish(call, Code.RESOURCE_EXHAUSTED, reason)
 
     def time_out(self, call: ServerCall) -> None:
-        if call.id in self.streams:
-            self.finish(call, Code.DEADLINE_EXCEEDED, "context deadline exceeded")
+        self.finish(call, Code.DEADLINE_EXCEEDED, "context deadline exceeded")
 
     def _end(self, call: ServerCall | Exchange) -> None:
         if call.timer is not None:
@@ -309,8 +308,7 @@ class ServerConnection(Http2Connection):
                 response = await method.call(request, call)
                 self.respond(call, response if isinstance(response, bytes) else response.SerializeToString())
         except asyncio.CancelledError:
-            if call.id in self.streams:
-                self.finish(call, Code.CANCELLED, "the call was cancelled")
+            self.finish(call, Code.CANCELLED, "the call was cancelled")
             raise
         except Exception as error:  # noqa: BLE001 - the request boundary
             self._fail(call, error)
@@ -357,7 +355,7 @@ class ServerConnection(Http2Connection):
         self._leave(call)
 
     def finish(self, call: ServerCall, code: Code, message: str) -> None:
-        if self.streams.get(call.id) is not call:
+        if self.streams.get(call.id) is not call or call.tail:  # or its status waits to be sent
             return
         call.method.ended(code)
         if code is Code.OK and not call.has_begun:

@@ -11,7 +11,7 @@ from component_base.http2 import headers as hpack
 from component_base.http2.channel import RequestStream, _ClientConnection
 from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, frame
 from component_base.rpc import Code
-from tests.unit.component_base.http2.test_strangers import Wire
+from tests.unit.component_base.http2.test_strangers import Wire, asking_for, window
 
 
 async def turns() -> None:
@@ -46,3 +46,19 @@ async def test_nothing_is_left_of_a_call_that_a_proxy_answers_with_a_page(client
     client.data_received(frame(DATA, END_STREAM, call.id, b"<html>Bad Gateway</html>"))
     assert call.status == (Code.UNAVAILABLE, "the peer answered with HTTP status 502, not with gRPC")
     assert not client.streams
+
+
+async def test_a_call_whose_reader_is_behind_at_its_deadline_ends_once_and_leaves_no_task() -> None:
+    before, wire = asyncio.all_tasks(), Wire()
+    connection = asking_for(bytes(1_000_000), wire)
+    await turns()
+    call = connection.streams[1]
+    connection.time_out(call)
+    await turns()
+    connection.data_received(window(1 << 30))
+    await turns()
+    connection.connection_lost(None)
+    await turns()
+    assert asyncio.all_tasks() == before
+    assert wire.written.count(b"grpc-status") == 1
+    assert call.method.handled == {Code.OK: 0, Code.DEADLINE_EXCEEDED: 1}

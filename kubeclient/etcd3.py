@@ -4,7 +4,7 @@
     revision = await client.swap(key, value, expected=0)
 
 Errors are `component_base.rpc.RpcError` with etcd's own text. If an endpoint cannot be reached, calls go to the next
-one; a write is repeated only if none of it can have been sent.
+one; a write is repeated only if no member can have begun it.
 """
 
 import contextlib
@@ -15,7 +15,7 @@ from weakref import WeakSet
 import msgspec
 
 from component_base.clock import Clock, SystemClock
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import NOT_BEGUN, Http2Channel
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.varints import number, sized, varint
 from kubeclient.etcd3_endpoints import Endpoints
@@ -30,8 +30,6 @@ _LEASE = _SERVICES["Lease"]
 _MAINTENANCE = _SERVICES["Maintenance"]
 _CLUSTER = _SERVICES["Cluster"]
 
-#: The texts of grpcio's errors if nothing of a call was sent.
-_NEVER_SENT = ("failed to connect to all addresses", "name resolution failed", "dns resolution failed")
 #: A store with a single member may be starting again: calls are repeated for the first number of seconds, with pauses
 #: of the second. etcd's own client does so for reads, for 2.5 s or more.
 _START_SECONDS, _PAUSE_SECONDS = 5.0, 0.025
@@ -265,7 +263,7 @@ class EtcdClient:
         self._endpoints.leave(channel, is_stuck)
         if self._endpoints.is_alone:
             return False
-        return not is_stuck and (repeatable or any(text in error.message.lower() for text in _NEVER_SENT))
+        return not is_stuck and (repeatable or error.message.startswith(NOT_BEGUN))
 
 
 def _member(found: Any) -> Member:

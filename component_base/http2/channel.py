@@ -1,7 +1,7 @@
 """Calls any service by its descriptor over HTTP/2 on asyncio, like grpcio's channel.
 
-There is one connection, opened with the first call and reopened after it broke. A call of which nothing was sent fails
-with UNAVAILABLE "failed to connect to all addresses…", so that callers know they can safely send it elsewhere.
+There is one connection, opened with the first call and reopened after it broke. A call that the peer cannot have begun
+fails with UNAVAILABLE and a text that starts with one of `NOT_BEGUN`: callers can safely send it elsewhere.
 """
 
 import asyncio
@@ -41,6 +41,9 @@ from component_base.rpc import ClientTls, Code, RpcError
 from component_base.tasks import spawn
 from component_base.unheard import is_unheard
 
+_UNREACHED: Final = "failed to connect to all addresses"
+_REFUSED: Final = "the peer takes no new calls"
+NOT_BEGUN: Final = (_UNREACHED, _REFUSED)
 _CONNECT_SECONDS: Final = 10.0
 _IDLE_SECONDS: Final = 7200.0
 #: For so long after a failed attempt to connect, new calls fail with the same error.
@@ -51,7 +54,7 @@ _MOST_LIMITS: Final = 64
 _MOST_SECONDS: Final = 99_999_999
 _CODES: Final = {str(code.value): code for code in Code}
 #: The gRPC status for each HTTP/2 error code of a reset (grpc/grpc doc/PROTOCOL-HTTP2.md).
-_RESETS: Final = {REFUSED_STREAM: Code.UNAVAILABLE, CANCEL: Code.CANCELLED, ENHANCE_YOUR_CALM: Code.RESOURCE_EXHAUSTED}
+_RESETS: Final = {CANCEL: Code.CANCELLED, ENHANCE_YOUR_CALM: Code.RESOURCE_EXHAUSTED}
 
 
 class _Call(Http2Stream):
@@ -180,6 +183,8 @@ class _ClientConnection(Http2Connection):
     def on_reset(self, call: _Call, code: int) -> None:
         if self.is_closed:
             call.finish(Code.UNAVAILABLE, "the connection was lost")
+        elif code == REFUSED_STREAM:
+            call.finish(Code.UNAVAILABLE, _REFUSED)
         else:
             call.finish(_RESETS.get(code, Code.INTERNAL), f"the peer reset the call (HTTP/2 code {code})")
 
@@ -189,7 +194,7 @@ class _ClientConnection(Http2Connection):
     def on_goaway(self, last_stream_id: int) -> None:
         self.is_leaving = True
         for call in [call for call in self.streams.values() if call.id > last_stream_id]:
-            self.end(call, Code.UNAVAILABLE, "the peer is shutting down")
+            self.end(call, Code.UNAVAILABLE, _REFUSED)
         if not self.streams:
             self.close()
 
@@ -392,7 +397,7 @@ class Http2Channel:
         if not attempt.done():
             raise RpcError(Code.DEADLINE_EXCEEDED, f"no connection to {self._target} in time")
         if self._connection is None or not self._connection.is_usable:
-            reason = self._failed[1] if self._failed else "failed to connect to all addresses; it was broken off"
+            reason = self._failed[1] if self._failed else f"{_UNREACHED}; it was broken off"
             raise RpcError(Code.UNAVAILABLE, reason)
         return self._connection
 
@@ -405,7 +410,7 @@ class Http2Channel:
             self._failed = None
             self._connect_seconds = self._gone_seconds or _CONNECT_SECONDS
         except (OSError, ValueError) as error:
-            reason = f"failed to connect to all addresses; last: {self._target}: {str(error) or type(error).__name__}"
+            reason = f"{_UNREACHED}; last: {self._target}: {str(error) or type(error).__name__}"
             self._failed = (loop.time() + _RETRY_SECONDS, reason)
             if isinstance(error, TimeoutError):  # maybe this host is busy
                 self._connect_seconds = min(_CONNECT_SECONDS, self._connect_seconds * 2)

@@ -22,25 +22,27 @@ def server_context(tls: ServerTls) -> ssl.SSLContext:
 
 
 class FollowingContext:
-    """Call `refresh` before each handshake; existing connections keep their certificate."""
+    """Listen with `context`. Each handshake uses the present files; existing connections keep their certificate."""
 
     def __init__(self, tls: ServerTls) -> None:
         self._tls = tls
         self._stamp = self._look()
-        self.context = server_context(tls)
+        self.context = self._present = server_context(tls)
+        self.context.sni_callback = self._choose
 
-    def refresh(self) -> None:
-        stamp = self._look()
-        if stamp == self._stamp:
-            return
-        self._stamp = stamp
-        tls = self._tls
+    def _choose(self, connection: ssl.SSLObject, server_name: str | None, context: ssl.SSLContext) -> None:
+        if (stamp := self._look()) != self._stamp:
+            self._stamp = stamp
+            self._read(self._tls)
+        connection.context = self._present
+
+    def _read(self, tls: ServerTls) -> None:
         try:
-            # Try the files in a new context first: a certificate without its key must not damage the one in use.
-            server_context(tls)
-            self.context.load_cert_chain(tls.certificate_file, tls.key_file)
-            if tls.client_ca_file is not None:
-                self.context.load_verify_locations(tls.client_ca_file)
+            # A new context, since one keeps a certificate for each kind of key, and would go on showing the old one.
+            made = server_context(tls)
+            for authority in self._present.get_ca_certs(binary_form=True):
+                made.load_verify_locations(cadata=authority)
+            self._present = made
         except OSError as problem:
             log.warning("the new certificate in %s is not used: %s", tls.certificate_file, problem)
         else:

@@ -9,6 +9,7 @@ import asyncio
 import logging
 import os
 import socket
+import ssl
 import zlib
 from collections.abc import Callable, Sequence
 from contextlib import aclosing
@@ -425,7 +426,7 @@ class Http2Host:
         self.methods: dict[str, HostedMethod] = {}
         self.offer(services)
         self._past_traffic = (0, 0)
-        self._listeners: list[tuple[socket.socket, FollowingContext | None]] = []
+        self._listeners: list[tuple[socket.socket, ssl.SSLContext | None]] = []
         self._servers: list[asyncio.Server] = []
 
     def offer(self, services: Sequence[RpcService]) -> None:
@@ -441,7 +442,7 @@ class Http2Host:
         except OSError as error:
             reason = f"cannot listen on {named or address}: {error.strerror or error}"
             raise OSError(error.errno, reason) from error
-        self._listeners.append((listener, None if tls is None else FollowingContext(tls)))
+        self._listeners.append((listener, None if tls is None else FollowingContext(tls).context))
         return port
 
     def traffic(self) -> tuple[int, int]:
@@ -456,16 +457,9 @@ class Http2Host:
         self._past_traffic = received + connection.bytes_received, sent + connection.bytes_sent
 
     async def start(self) -> None:
-        loop = asyncio.get_running_loop()
+        loop, accept = asyncio.get_running_loop(), partial(ServerConnection, self)
         for listener, tls in self._listeners:
-
-            def accept(tls: FollowingContext | None = tls) -> ServerConnection:
-                if tls is not None:
-                    tls.refresh()
-                return ServerConnection(self)
-
-            context = None if tls is None else tls.context
-            self._servers.append(await loop.create_server(accept, sock=listener, ssl=context, backlog=1024))
+            self._servers.append(await loop.create_server(accept, sock=listener, ssl=tls, backlog=1024))
 
     def cut_off(self) -> None:
         """Lets no byte leave from now on, not even of answers that wait to be sent; `stop` does the rest."""

@@ -1,0 +1,73 @@
+"""What a host shows and whom it trusts after its files were replaced."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.x509.oid import ExtendedKeyUsageOID
+
+from component_base import pki
+from component_base.http2.channel import Http2Channel
+from component_base.http2.host import Http2Host
+from component_base.rpc import ClientTls, RpcError, ServerTls
+from tests.unit.component_base.http2.test_calls import Ends, Handler, hosted
+
+
+def authority_in(folder: Path) -> pki.CertificateAuthority:
+    """Writes its certificate and a pair for a client."""
+    authority = pki.CertificateAuthority.create(folder.name)
+    folder.mkdir()
+    (folder / "ca.crt").write_bytes(authority.certificate_pem)
+    authority.issue("ann").write(folder / "ann.crt", folder / "ann.key")
+    return authority
+
+
+async def call(port: int, tls: ClientTls) -> None:
+    channel = Http2Channel(f"127.0.0.1:{port}", tls)
+    try:
+        await Ends(channel, Handler()).put(b"k")
+    finally:
+        await channel.close()
+
+
+async def test_a_certificate_is_replaced_also_by_one_with_another_kind_of_key(tmp_path: Path) -> None:
+    old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
+    files = tmp_path / "server.crt", tmp_path / "server.key"
+    old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(*files)
+    host = hosted(Http2Host, Handler())
+    port = host.add_listener("127.0.0.1:0", ServerTls(*files))
+    await host.start()
+    try:
+        key = rsa.generate_private_key(65537, 2048)
+        names, purposes = pki.place_names((), ["127.0.0.1"]), [ExtendedKeyUsageOID.SERVER_AUTH]
+        certificate = new.sign(key.public_key(), pki.subject_name("server"), names, purposes)
+        pki.KeyPair(certificate, pki.private_pem(key)).write(*files)
+        await call(port, ClientTls(tmp_path / "new/ca.crt"))
+    finally:
+        await host.stop(0)
+
+
+async def test_a_new_authority_of_clients_is_added_and_the_old_one_stays(tmp_path: Path) -> None:
+    old, new = authority_in(tmp_path / "old"), authority_in(tmp_path / "new")
+    files, trusted = (tmp_path / "server.crt", tmp_path / "server.key"), tmp_path / "clients.crt"
+    old.issue("server", usages=pki.Usage.SERVER, ips=["127.0.0.1"]).write(*files)
+    trusted.write_bytes(old.certificate_pem)
+    host = hosted(Http2Host, Handler())
+    port = host.add_listener("127.0.0.1:0", ServerTls(*files, trusted, require_client_certificate=True))
+    await host.start()
+    server = tmp_path / "old/ca.crt"
+    of_old, of_new = (
+        ClientTls(server, tmp_path / one / "ann.crt", tmp_path / one / "ann.key") for one in ("old", "new")
+    )
+    try:
+        with pytest.raises(RpcError):
+            await call(port, of_new)
+        trusted.write_bytes(b"# renewed\n" + new.certificate_pem)
+        await call(port, of_new)
+        await call(port, of_old)
+        with pytest.raises(RpcError):
+            await call(port, ClientTls(server))
+    finally:
+        await host.stop(0)

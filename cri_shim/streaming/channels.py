@@ -16,7 +16,7 @@ from typing import Any
 
 from component_base.rpc import RpcError
 from cri_shim.streaming.pipes import WebSocketPipe
-from cri_shim.streaming.spdy_session import SpdySession, SpdyStream, put_newest
+from cri_shim.streaming.spdy_session import Input, SpdySession, SpdyStream, put_newest
 from skiff_pb.cri import runtime_pb2 as cri
 
 SPDY_VERSIONS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")
@@ -183,8 +183,7 @@ class WebSocketChannels:
     def __init__(self, pipe: WebSocketPipe) -> None:
         self._pipe = pipe
         self.version = pipe.subprotocol or "channel.k8s.io"
-        self._stdin: asyncio.Queue[bytes] = asyncio.Queue(64)
-        self._stdin_ended = False
+        self._stdin = Input()
         self._resizes: asyncio.Queue[tuple[int, int]] = asyncio.Queue(8)
         self._disconnected, self._spoken = asyncio.Event(), asyncio.Event()
 
@@ -194,7 +193,7 @@ class WebSocketChannels:
             # it, and kubectl prints an error if it arrives before its streams are ready.
             await self.send(STDOUT if wanted.stdout else STDERR if wanted.stderr else ERROR, b"")
         return CommandChannels(
-            stdin=self._read_stdin if wanted.stdin else None,
+            stdin=self._stdin.read if wanted.stdin else None,
             stdout=partial(self.send, STDOUT) if wanted.stdout else None,
             stderr=partial(self.send, STDERR) if wanted.stderr and not wanted.tty else None,
             resizes=self._resizes,
@@ -215,18 +214,11 @@ class WebSocketChannels:
         if status:
             await self.send(ERROR, status)
 
-    async def _read_stdin(self) -> bytes:
-        if self._stdin_ended:
-            return b""
-        data = await self._stdin.get()
-        self._stdin_ended = not data
-        return data
-
     async def _read_loop(self, stdin: bool) -> None:
         while message := await self._pipe.receive_on():
             channel, data = message
             self._spoken.set()
-            if channel == STDIN and stdin and data:
+            if channel == STDIN and stdin:
                 await self._stdin.put(data)
             elif channel == RESIZE:
                 try:
@@ -235,6 +227,6 @@ class WebSocketChannels:
                     continue
                 put_resize(self._resizes, value)
             elif channel == CLOSE and self.version == "v5.channel.k8s.io" and data[:1] == bytes([STDIN]):
-                await self._stdin.put(b"")
+                self._stdin.end()
         self._disconnected.set()
-        put_newest(self._stdin, b"")
+        self._stdin.end()

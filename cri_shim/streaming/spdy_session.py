@@ -8,13 +8,33 @@ from cri_shim.streaming.pipes import BytePipe
 from cri_shim.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, StreamData, StreamOpened, StreamReset
 
 
+class Input:
+    """What a client has sent and nobody has read yet. Its end needs no room, so that nothing before it is lost."""
+
+    def __init__(self) -> None:
+        self._parts: asyncio.Queue[bytes] = asyncio.Queue(64)
+        self._has_ended = False
+
+    async def put(self, data: bytes) -> None:
+        if data and not self._has_ended:
+            await self._parts.put(data)
+
+    def end(self) -> None:
+        self._has_ended = True
+        if self._parts.empty():  # a reader may wait
+            self._parts.put_nowait(b"")
+
+    async def read(self) -> bytes:
+        return b"" if self._has_ended and self._parts.empty() else await self._parts.get()
+
+
 class SpdyStream:
     """One stream, whose two directions end independently."""
 
     def __init__(self, session: "SpdySession", stream_id: int, headers: Mapping[str, str]) -> None:
         self._session, self.stream_id = session, stream_id
         self.headers = dict(headers)
-        self.incoming: asyncio.Queue[bytes] = asyncio.Queue(64)
+        self.incoming = Input()
         #: Set when the peer wants nothing more in either direction.
         self.was_reset = asyncio.Event()
         self._ended = self._finished = False
@@ -23,7 +43,7 @@ class SpdyStream:
         """The next bytes; empty when the peer has finished."""
         if self._ended:
             return b""
-        data = await self.incoming.get()
+        data = await self.incoming.read()
         if not data:
             self._ended = True
             self._forget()
@@ -78,7 +98,7 @@ class SpdySession:
             await self.flush()
         finally:
             for stream in list(self._streams.values()):
-                put_newest(stream.incoming, b"")
+                stream.incoming.end()
             put_newest(self._accepted, None)
 
     async def accept(self) -> SpdyStream | None:
@@ -109,19 +129,18 @@ class SpdySession:
                 stream = SpdyStream(self, stream_id, headers)
                 self._streams[stream_id] = stream
                 if finished:
-                    put_newest(stream.incoming, b"")
+                    stream.incoming.end()
                 self.connection.reply(stream_id)
                 await self._accepted.put(stream)
             case StreamData(stream_id, data, finished):
                 if found := self._streams.get(stream_id):
-                    if data:
-                        await found.incoming.put(data)
+                    await found.incoming.put(data)
                     if finished:
-                        await found.incoming.put(b"")
+                        found.incoming.end()
             case StreamReset(stream_id, _):
                 if found := self._streams.get(stream_id):
                     found.was_reset.set()
-                    put_newest(found.incoming, b"")
+                    found.incoming.end()
 
 
 def put_newest(queue: asyncio.Queue[Any], item: Any) -> None:

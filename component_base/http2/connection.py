@@ -123,7 +123,7 @@ class Http2Connection(asyncio.Protocol):
         self._out: list[bytes] = []
         self._out_bytes = 0
         self._window = _DEFAULT_WINDOW
-        self._stream_window = _DEFAULT_WINDOW
+        self.initial_window = _DEFAULT_WINDOW
         self._max_frame = _DEFAULT_FRAME
         self._uncredited = 0
         self._blocked: dict[int, Http2Stream] = {}
@@ -361,17 +361,13 @@ class Http2Connection(asyncio.Protocol):
             elif name == _INITIAL_WINDOW_SIZE:
                 if size > _MAX_WINDOW:
                     raise ConnectionFault(FLOW_CONTROL_ERROR, "the initial window is too large")
-                delta, self._stream_window = size - self._stream_window, size
+                delta, self.initial_window = size - self.initial_window, size
                 for stream in list(self.streams.values()):
                     stream.window += delta
                     if stream.unsent:
                         self._pump(stream)
 
     # -- Sending
-
-    @property
-    def initial_window(self) -> int:
-        return self._stream_window
 
     def write(self, data: bytes, at_once: bool = False) -> None:
         """Queues data; everything written in one turn of the event loop is sent together at its end, or `at_once`."""

@@ -24,10 +24,6 @@ def create(job: Obj, now: str) -> None:
 
 
 def label(job: Obj, is_new: bool) -> None:
-    """A new Job without labels gets those of its pod template."""
-    if (
-        is_new
-        and not job["metadata"].get("labels")
-        and (labels := job["spec"]["template"].get("metadata", {}).get("labels"))
-    ):
+    """A Job without labels gets those of its pod template, also if only its status was sent."""
+    if not job["metadata"].get("labels") and (labels := job["spec"]["template"].get("metadata", {}).get("labels")):
         job["metadata"]["labels"] = dict(labels)

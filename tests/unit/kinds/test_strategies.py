@@ -199,3 +199,11 @@ def test_every_kind_is_written_without_trouble(info: ResourceInfo) -> None:
     for subresource in ("", "status"):
         done = changed(info, old, {}, subresource)
         assert done["metadata"] == old["metadata"]
+
+
+def test_a_job_keeps_the_labels_of_its_pods_if_only_its_status_is_sent() -> None:
+    old = new(JOB, {"spec": {"template": TEMPLATE}})
+    sent: Obj = {"metadata": {"name": "x"}, "spec": {}, "status": {"active": 1}}
+    writing.prepare_subresource_update(JOB, "status", sent, old)
+    writing.finish(JOB, sent)
+    assert sent["metadata"]["labels"] == old["spec"]["template"]["metadata"]["labels"]

@@ -65,7 +65,7 @@ class AttachDetachController(Controller):
 
         # A pod that names its node itself may be there before its claim is bound.
         self._volumes.add_key_handler(enqueue, lambda one: users(one.metadata.name), lambda one: one.spec.claimRef)
-        self._claims.add_key_handler(enqueue, lambda one: users(one.spec.volumeName), lambda one: one.spec.volumeName)
+        self._claims.add_key_handler(enqueue, lambda one: users(one.spec.volumeName))
         self._attachments.add_key_handler(enqueue, of_attachment)
         self._drivers.add_key_handler(enqueue, of_driver, lambda driver: driver.spec.attachRequired)
         self._nodes.add_key_handler(enqueue, shown=_relevant)
@@ -108,7 +108,7 @@ class AttachDetachController(Controller):
 
     def _volumes_of(self, pod: Pod) -> list[volumes.Volume]:
         """Everybody may write the name of a volume into a claim, but the volume says whose it is."""
-        claims = [claim for key in claims_of(pod) if (claim := self._claims.get(key)) is not None]
+        claims = [claim for key in claims_of(pod) if (claim := self._claims.get(key)) and _may_use(pod, claim)]
         found = [(claim.metadata.uid, self._volumes.get(claim.spec.volumeName)) for claim in claims]
         return [one for uid, one in found if one is not None and one.spec.claimRef and one.spec.claimRef.uid == uid]
 
@@ -196,6 +196,13 @@ def _node_with_claims(pod: Pod) -> list[str]:
     states = (one.state for one in (*pod.status.initContainerStatuses, *pod.status.containerStatuses))
     is_idle = pod.metadata.deletionTimestamp and all(one.terminated or one.waiting is not None for one in states)
     return [pod.spec.nodeName] if pod.spec.nodeName and not (pod.is_terminal or is_idle) and claims_of(pod) else []
+
+
+def _may_use(pod: Pod, claim: volumes.Claim) -> bool:
+    """The claim of an ephemeral volume must belong to the pod: somebody else's may have that name."""
+    named = [one.persistentVolumeClaim.claimName for one in pod.spec.volumes if one.persistentVolumeClaim]
+    owner = claim.metadata.controller
+    return claim.metadata.name in named or (owner is not None and owner.uid == pod.metadata.uid)
 
 
 def _relevant(node: Node) -> tuple[object, ...]:

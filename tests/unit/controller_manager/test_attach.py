@@ -307,3 +307,18 @@ def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
     world.drop(PODS, "one")
     world.turn()
     assert world.attachments == {"b": ""}, "the end of the attachment wakes the node that waits"
+
+
+def test_an_ephemeral_volume_is_attached_only_for_the_pod_that_owns_its_claim() -> None:
+    world = Attaching()
+    claim: dict[str, Any] = {"metadata": {"name": "one-d", "namespace": "x"}, "spec": {"volumeName": "pv"}}
+    volume = world.all(VOLUMES)["pv"]
+    volume["spec"]["claimRef"] = {"namespace": "x", "name": "one-d", "uid": "uid-one-d"}
+    world.put(VOLUMES, volume)
+    world.put(PODS, pod("one", node="a", phase="Pending", spec={"volumes": [{"name": "d", "ephemeral": {}}]}))
+    for uid, attached in (("uid-of-an-earlier-one", {}), ("uid-one", {"a": ""})):
+        owner = {"apiVersion": "v1", "kind": "Pod", "name": "one", "uid": uid, "controller": True}
+        claim["metadata"]["ownerReferences"] = [owner]
+        world.put(CLAIMS, claim)
+        world.turn()
+        assert world.attachments == attached

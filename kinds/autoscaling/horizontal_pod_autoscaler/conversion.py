@@ -10,6 +10,7 @@ from typing import Any
 import orjson
 
 from apimachinery import Obj
+from kinds.parts.fields import take
 
 _PREFIX = "autoscaling.alpha.kubernetes.io/"
 METRICS, _CURRENT = f"{_PREFIX}metrics", f"{_PREFIX}current-metrics"
@@ -43,6 +44,13 @@ def in_annotations(obj: Obj) -> list[str | None]:
     """The parts of the spec that version 1 has there."""
     notes = (obj.get("metadata") or {}).get("annotations") or {}
     return [notes.get(METRICS), notes.get(_BEHAVIOR)]
+
+
+def keep_spec(obj: Obj, old: Obj, now: str) -> None:
+    """A write of the status may change annotations, but not these."""
+    if in_annotations(obj) != in_annotations(old):
+        for key in (METRICS, _BEHAVIOR):
+            take(obj["metadata"].setdefault("annotations", {}), old["metadata"].get("annotations") or {}, key)
 
 
 def to_v1(obj: Obj) -> Obj:

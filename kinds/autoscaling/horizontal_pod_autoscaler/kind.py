@@ -137,5 +137,6 @@ HORIZONTAL_POD_AUTOSCALER = Kind(
     older_first_status={"v1": {"currentReplicas": 0, "desiredReplicas": 0}},
     generation=("spec",),
     also_counts=conversion.in_annotations,
+    status_update=conversion.keep_spec,
     conversions={"autoscaling/v1": conversion.to_v1, "autoscaling/v2": conversion.to_v2},
 )

@@ -6,7 +6,9 @@ from typing import Any
 
 import pytest
 
+from apimachinery import Obj
 from apimachinery.decode import decode_value
+from kinds import writing
 from kinds.resources import require
 
 HPA_V1 = require("autoscaling/v1", "horizontalpodautoscalers")
@@ -157,3 +159,14 @@ def test_what_is_empty_in_old_events_is_absent_in_new_ones() -> None:
     new = {"apiVersion": "events.k8s.io/v1", "kind": "Event", "reason": "Pulled"}
     assert EVENTS.convert(event, EVENTS.api_version) == new
     assert EVENTS.convert(new, "v1") == event
+
+
+@pytest.mark.parametrize("annotations", [{}, {"autoscaling.alpha.kubernetes.io/behavior": '{"ScaleUp":{}}'}])
+def test_the_status_in_version_1_does_not_change_the_spec_by_its_annotations(annotations: Obj) -> None:
+    memory = {"name": "memory", "target": {"type": "Utilization", "averageUtilization": 40}}
+    spec = {"metrics": [{"type": "Resource", "resource": memory}], "behavior": {"scaleDown": {"selectPolicy": "Min"}}}
+    old = HPA_V1.convert({"apiVersion": "autoscaling/v2", "metadata": {"name": "x"}, "spec": spec}, "autoscaling/v1")
+    sent = {**old, "metadata": {"name": "x", "annotations": {**annotations, "own": "1"}}}
+    writing.prepare_subresource_update(HPA_V1, "status", sent, old)
+    stored = HPA_V1.convert(sent, "autoscaling/v2")
+    assert (stored["spec"], stored["metadata"]["annotations"]) == (spec, {"own": "1"})

@@ -93,11 +93,11 @@ def _copy(value: Any) -> Any:
 
 
 def _find(place: Any, pointer: Any) -> tuple[Any, str]:
-    """The container to which a pointer leads, and the last step within it."""
+    """The container to which a pointer leads, and the last step within it. Text before the first slash is ignored."""
     first, *rest = (token.replace("~1", "/").replace("~0", "~") for token in pointer.split("/"))
-    if first:
+    if first and not rest:
         raise LookupError
-    steps = [first, *rest]
+    steps = ["", *rest]
     for step in steps[:-1]:
         place = place[_step(place, step)]
     return place, steps[-1]

@@ -22,6 +22,7 @@ PODS, DEPLOYMENTS, SERVICES = require("v1", "pods"), require("apps/v1", "deploym
     ("doc", "operations", "want"),
     [
         ({"a": 1}, [{"op": "add", "path": "/b", "value": 2}], {"a": 1, "b": 2}),
+        ({"a": {}}, [{"op": "add", "path": "a/b", "value": 2}], {"a": {}, "b": 2}),
         ({"a": [1, 3]}, [{"op": "add", "path": "/a/1", "value": 2}], {"a": [1, 2, 3]}),
         ({"a": [1]}, [{"op": "add", "path": "/a/-", "value": 2}], {"a": [1, 2]}),
         ({"a": [1, 2]}, [{"op": "remove", "path": "/a/-1"}], {"a": [1]}),

@@ -22,6 +22,7 @@ MAXIMUM_SECONDS = 1 << 32
 #: it.
 INJECTED_SECONDS = 3607
 EXTENDED_SECONDS = 365 * 24 * 3600
+_OPTIONS = ("dryRun", "fieldManager", "fieldValidation")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,11 +47,11 @@ class TokenRequests:
         self._rng = rng
 
     async def __call__(self, call: Call, body: Obj) -> Obj:
-        is_dry = any(name == "dryRun" for name, _ in call.query)
+        options = {name: [value] if name == "dryRun" else value for name, value in call.query if name in _OPTIONS}
         request = AdmissionRequest(
-            Operation.CREATE, call.info, "token", call.namespace, call.name, body, None, call.user, is_dry
+            Operation.CREATE, call.info, "token", call.namespace, call.name, body, None, call.user, "dryRun" in options
         )
-        request.warnings, request.annotations = call.warnings, call.annotations
+        request.options, request.warnings, request.annotations = options, call.warnings, call.annotations
         request.kind = (GROUP, "v1", "TokenRequest")
         await self._admission.mutate(request)
         metadata, spec = dict(body.get("metadata") or {}), dict(body.get("spec") or {})

@@ -51,31 +51,30 @@ def review_of(request: AdmissionRequest, invocation: Invocation, obj: Obj | None
     """`obj` and `old` are in the version in which the webhook sees them. Raises BadReview."""
     version = version_of(invocation.hook.versions)
     uid = str(uuid.uuid4())
-    body = {"uid": uid, **attributes(request, invocation.info), "object": obj, "oldObject": old}
+    body = {**attributes(request, invocation.info), "uid": uid, "object": obj, "oldObject": old}
     return Review(uid, version, {"kind": "AdmissionReview", "apiVersion": f"{GROUP}/{version}", "request": body})
 
 
 def attributes(request: AdmissionRequest, seen: ResourceInfo) -> Obj:
-    """The fields that describe the request, without objects; `seen` is the version that the webhook gets."""
+    """The fields that describe the request, with empty uid and objects; the webhook gets the version `seen`."""
     asked = request.requested or request.info
-    body: Obj = {"kind": _kind(request, seen), "resource": _resource(seen)}
-    if request.subresource:
-        body["subResource"] = request.subresource
+    body: Obj = {"uid": "", "kind": _kind(request, seen), "resource": _resource(seen)}
     body["requestKind"], body["requestResource"] = _kind(request, asked), _resource(asked)
     if request.subresource:
-        body["requestSubResource"] = request.subresource
+        body["subResource"] = body["requestSubResource"] = request.subresource
     if request.name:
         body["name"] = request.name
     if namespace := namespace_of(request):
         body["namespace"] = namespace
     kind = _OPTIONS.get(request.operation.value)
-    body |= {
+    return body | {
         "operation": request.operation.value,
         "userInfo": request.user.info(),
+        "object": None,
+        "oldObject": None,
         "dryRun": request.dry_run,
         "options": None if kind is None else {**request.options, "kind": kind, "apiVersion": "meta.k8s.io/v1"},
     }
-    return body
 
 
 def namespace_of(request: AdmissionRequest) -> str:

@@ -349,6 +349,31 @@ def test_tokens_and_evictions_are_as_a_webhook_leaves_them(api: httpx.Client, na
         assert api.get(f"{place}/pods/p").status_code == 200
 
 
+def test_a_webhook_sees_the_options_of_a_token_request(api: httpx.Client, namespace: str) -> None:
+    accounts = f"/api/v1/namespaces/{namespace}/serviceaccounts"
+    api.post(accounts, json={"metadata": {"name": "a"}})
+    rules = [rule("serviceaccounts/token")]
+    with (
+        webhook(lambda asked: {"allowed": True}) as server,
+        registered(api, "validating", "options", namespace, hook(server, rules=rules)),
+    ):
+        assert api.post(f"{accounts}/a/token?fieldManager=me&dryRun=All", json={}).status_code == 201
+        options = server.requests[-1].object["request"]["options"]
+    assert (options.get("fieldManager"), options.get("dryRun")) == ("me", ["All"])
+
+
+def test_conditions_find_an_empty_uid_in_the_request(api: httpx.Client, namespace: str) -> None:
+    conditions = [{"name": "uid", "expression": "dyn(request).uid == '' && has(dyn(request).object)"}]
+    with (
+        webhook(lambda asked: {"allowed": True}) as server,
+        registered(
+            api, "validating", "uid", namespace, hook(server, rules=[rule("secrets")], matchConditions=conditions)
+        ),
+    ):
+        assert api.post(f"/api/v1/namespaces/{namespace}/secrets", json={"metadata": {"name": "a"}}).status_code == 201
+        assert server.requests[-1].object["request"]["uid"]
+
+
 def test_webhooks_never_decide_about_webhooks(api: httpx.Client) -> None:
     everything = {**rule("*/*"), "apiGroups": ["*"]}
     refuse = {"name": "never.example.org", "clientConfig": {"url": "https://127.0.0.1:1/"}, "rules": [everything]}

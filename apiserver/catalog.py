@@ -84,11 +84,11 @@ class Catalog:
         """Replaces an entry with the same group, version and plural."""
         self._take_out(info)
         self._insert(info)
-        self._changed()
+        self.changed()
 
     def remove(self, info: ResourceInfo) -> None:
         self._take_out(info)
-        self._changed()
+        self.changed()
 
     def _insert(self, info: ResourceInfo) -> None:
         self._by_plural[info.group, info.version, info.plural] = info
@@ -109,7 +109,7 @@ class Catalog:
     def on_change(self, listener: Callable[[], None]) -> None:
         self._listeners.append(listener)
 
-    def _changed(self) -> None:
+    def changed(self) -> None:
         self.generation += 1
         for listener in self._listeners:
             listener()

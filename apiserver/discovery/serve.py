@@ -150,12 +150,13 @@ def resource_list(catalog: Catalog, name: str, version: str) -> Obj | None:
 
 
 def _resource(info: ResourceInfo) -> Obj:
+    hidden = ("create", "update", "patch") if info.custom is not None and info.custom.terminating else ()
     described: Obj = {
         "name": info.plural,
         "singularName": info.singular,
         "namespaced": info.namespaced,
         "kind": info.kind,
-        "verbs": list(info.verbs),
+        "verbs": [verb for verb in info.verbs if verb not in hidden],
     }
     if info.short_names:
         described["shortNames"] = list(info.short_names)

@@ -75,8 +75,11 @@ class CustomKinds:
         else:
             self._remove(name)
             self._add(made)
+        terminating = bool(obj["metadata"].get("deletionTimestamp")) or is_true(obj, "Terminating")
         for version in made.versions.values():
-            version.terminating = bool(obj["metadata"].get("deletionTimestamp")) or is_true(obj, "Terminating")
+            if version.terminating != terminating:
+                version.terminating = terminating
+                self._catalog.changed()  # discovery names other verbs
 
     def _add(self, made: Definition) -> None:
         self._installed[made.name] = made

@@ -13,6 +13,7 @@ from apimachinery import Obj, errors
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.policies import store as policies
 from apiserver.catalog import Catalog
+from apiserver.discovery.serve import resource_list
 from apiserver.encryption.store import UNREADABLE
 from apiserver.extensions.keeper import RETRY_SECONDS, Keeper
 from apiserver.extensions.kinds import DEFINITIONS, CustomKinds
@@ -333,3 +334,14 @@ async def test_changes_are_not_kept_for_a_second_reading_that_has_failed(monkeyp
     server.store.put(THINGS + "a", None)
     server.store.put(THINGS + "b", thing("b"))
     assert server.feed.cache(server.things())._pending == []
+
+
+async def test_discovery_offers_no_writes_for_a_definition_that_is_being_deleted() -> None:
+    server = Server()
+    server.store.put(DEFINITION, definition())
+    generation = server.catalog.generation
+    server.store.put(DEFINITION, definition(**LEAVING))
+    (listed,) = (resource_list(server.catalog, "example.com", "v1") or {})["resources"]
+    assert listed["verbs"] == ["delete", "deletecollection", "get", "list", "watch"]
+    assert server.catalog.generation > generation, "the documents are kept until then"
+    assert "patch" in server.things().verbs, "finalizers can still be removed"

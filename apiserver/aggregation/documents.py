@@ -8,7 +8,6 @@ import asyncio
 import copy
 import logging
 from collections.abc import Iterable, Mapping
-from contextlib import suppress
 from typing import Any
 
 import orjson
@@ -22,11 +21,13 @@ from apiserver.discovery.serve import from_legacy
 from apiserver.openapi.documents import Part
 from apiserver.openapi.schemas import reachable, references
 from apiserver.openapi.whole import mark
+from component_base.clock import Clock
 
 log = logging.getLogger(__name__)
 
 ANSWER_SECONDS = 5.0
-REFRESH_SECONDS = 60.0
+#: After a failure, the pause begins with the first and doubles up to the second.
+RETRY_SECONDS, REFRESH_SECONDS = 0.5, 60.0
 CURRENT, STALE = "Current", "Stale"
 _NO_KIND = {"group": "", "version": "", "kind": ""}
 _FORM = "application/json;g=apidiscovery.k8s.io;v={};as=APIGroupDiscoveryList"
@@ -36,9 +37,10 @@ _ACCEPT = {"accept": f"{_FORM.format('v2')},{_FORM.format('v2beta1')},applicatio
 class RemoteDiscovery:
     """What our own discovery adds about groups that other servers answer."""
 
-    def __init__(self, backends: Backends, transport: BackendTransport) -> None:
+    def __init__(self, backends: Backends, transport: BackendTransport, clock: Clock) -> None:
         self._backends = backends
         self._transport = transport
+        self._clock = clock
         self._documents: dict[tuple[str, str], Obj] = {}
         self._fetched = 0
 
@@ -62,17 +64,22 @@ class RemoteDiscovery:
             while True:
                 self._backends.changed.clear()
                 backends = self._backends.all()
-                for one in [one for one, task in reading.items() if task.done() or one not in backends]:
+                for one in reading.keys() - backends:
                     reading.pop(one).cancel()
-                reading |= {one: group.create_task(self._refresh(one)) for one in backends if one not in reading}
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(REFRESH_SECONDS if backends else None):
-                        await self._backends.changed.wait()
+                reading |= {one: group.create_task(self._follow(one)) for one in backends if one not in reading}
+                await self._backends.changed.wait()
 
-    async def _refresh(self, backend: AggregatedServer) -> None:
+    async def _follow(self, backend: AggregatedServer) -> None:
+        pause = RETRY_SECONDS
+        while True:
+            is_read = await self._refresh(backend)
+            await self._clock.sleep(REFRESH_SECONDS if is_read else pause)
+            pause = RETRY_SECONDS if is_read else min(2 * pause, REFRESH_SECONDS)
+
+    async def _refresh(self, backend: AggregatedServer) -> bool:
         key = (backend.group, backend.version)
         before = self._documents.get(key)
-        found: Obj | None = None
+        found: Obj = {**(before or {"version": backend.version}), "freshness": STALE}
         if backend.available:
             try:
                 found = await self._fetch(backend)
@@ -80,11 +87,10 @@ class RemoteDiscovery:
                 log.info("discovery of the APIService %s: %s", backend.name, error)
             except (KeyError, TypeError, AttributeError) as error:
                 log.warning("discovery of the APIService %s is no discovery document: %r", backend.name, error)
-        if found is None:
-            found = {**(before or {"version": backend.version}), "freshness": STALE}
         if found != before:
             self._documents[key] = found
             self._fetched += 1
+        return bool(found["freshness"] == CURRENT)
 
     async def _fetch(self, backend: AggregatedServer) -> Obj:
         """Raises Unreachable, StatusError, or ValueError if the answer is not a discovery document."""

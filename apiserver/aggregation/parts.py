@@ -30,7 +30,7 @@ class Aggregation:
         self._availability = Availability(objects, self._backends, self._transport, clock)
         self._registration = Registration(objects, catalog, clock)
         self.registered = self._registration.complete
-        self.discovery = RemoteDiscovery(self._backends, self._transport)
+        self.discovery = RemoteDiscovery(self._backends, self._transport, clock)
         self.openapi = RemoteOpenApi(self._backends, self._transport)
 
     def elsewhere(self, exchange: Exchange) -> Callable[[Exchange], Awaitable[None]] | None:

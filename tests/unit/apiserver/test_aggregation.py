@@ -26,6 +26,7 @@ from apiserver.registry.metadata import with_changed_condition
 from apiserver.request.exchange import Exchange
 from apiserver.webhooks.services import Address
 from serving.client_certificates import HeaderNames
+from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 from tests.unit.apiserver.test_redefinition import turns
 
@@ -252,7 +253,7 @@ async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None
 
 async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> None:
     objects = MemoryObjects()
-    discovery = RemoteDiscovery(Backends(objects), HangsForOne())
+    discovery = RemoteDiscovery(Backends(objects), HangsForOne(), objects.clock)
     running = asyncio.ensure_future(discovery.run())
     for group in ("hangs.example", "g.example"):
         stored(objects, {**api_service(group), "status": {"conditions": [PASSED]}})
@@ -261,8 +262,23 @@ async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> 
     assert (discovery.version("g.example", "v1") or {})["freshness"] == "Current"
 
 
+async def test_a_discovery_document_that_could_not_be_read_is_soon_asked_for_again() -> None:
+    objects, transport, clock = MemoryObjects(), Recorded(b"starting"), ManualClock()
+    stored(objects, {**api_service(), "status": {"conditions": [PASSED]}})
+    discovery = RemoteDiscovery(Backends(objects), transport, clock)
+    running = asyncio.ensure_future(discovery.run())
+    await turns()
+    assert (discovery.version("g.example", "v1") or {})["freshness"] == STALE
+    transport.answer = b"{}"
+    clock.advance(1)
+    await turns()
+    running.cancel()
+    assert (discovery.version("g.example", "v1") or {})["freshness"] == "Current"
+
+
 async def test_a_discovery_document_that_is_none_ends_nothing() -> None:
-    discovery = RemoteDiscovery(Backends(MemoryObjects()), Recorded(b'{"resources":[{"kind":"X"}]}'))
+    objects = MemoryObjects()
+    discovery = RemoteDiscovery(Backends(objects), Recorded(b'{"resources":[{"kind":"X"}]}'), objects.clock)
     await discovery._refresh(replace(BACKEND, available=True))
     assert discovery._documents[BACKEND.group, BACKEND.version]["freshness"] == STALE
 

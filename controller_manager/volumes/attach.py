@@ -21,7 +21,7 @@ NODES = "/api/v1/nodes"
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 #: Marks nodes whose kubelets leave attaching to this controller.
 MANAGED = "volumes.kubernetes.io/controller-managed-attach-detach"
-#: So many seconds after its last pod, a volume leaves a node that is not ready: until then, the node may still write.
+#: So many seconds after its last pod, a volume leaves a node that is not ready or deleted: it may still write.
 PATIENCE = 360.0
 #: After so many seconds without an answer from the driver's sidecar, the pods are told.
 ANSWER_SECONDS = 120.0
@@ -45,6 +45,8 @@ class AttachDetachController(Controller):
         self._unwanted: dict[str, dict[str, float]] = {}  # by node: since when no pod has needed an attachment
         #: By node: the volumes for which it got an attachment that the cache may not show yet.
         self._asked: dict[str, set[str]] = {}
+        #: By node with attachments: the volumes that it last had in use. Its machine may outlive the Node.
+        self._in_use: dict[str, list[str]] = {}
         self._pods.add_index("node with claims", _node_with_claims)
         self._pods.add_index("attachable", lambda pod: claims_of(pod) if _node_with_claims(pod) else [])
         self._volumes.add_index("disk", lambda one: [one.spec.csi.unique_name] if one.spec.csi is not None else [])
@@ -75,6 +77,9 @@ class AttachDetachController(Controller):
         present = [one for one in self._attachments.indexed("node", key) if _is_ours(one.metadata.name)]
         wanted, before = self._wanted(key), self._unwanted.pop(key, {})
         self._asked.pop(key, None)
+        in_use = self._in_use.pop(key, [])
+        if present:
+            self._in_use[key] = node.status.volumesInUse if node is not None else in_use
         if not wanted and not present and (node is None or not node.status.volumesAttached):
             return NOTHING
         missing = {name: volume for name, volume in wanted.items() if self._attachments.get(name) is None}
@@ -138,15 +143,13 @@ class AttachDetachController(Controller):
         return [Create(volumes.ATTACHMENTS, body, exists_is_fine=True)]
 
     def _may_detach(self, attachment: volumes.Attachment, node: Node | None, now: float) -> bool:
-        if node is None:
-            return True
         # Whoever deletes a PersistentVolume by hand may do so while it is mounted.
-        used = [volumes.CsiVolume.named(name) for name in node.status.volumesInUse]
-        is_used = attachment.metadata.name in [one.attachment(node.metadata.name) for one in used]
-        if not is_used or any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints):
+        name, key = attachment.metadata.name, attachment.spec.nodeName
+        is_used = name in [volumes.CsiVolume.named(one).attachment(key) for one in self._in_use[key]]
+        if not is_used or (node is not None and any(taint.key == OUT_OF_SERVICE for taint in node.spec.taints)):
             return True
-        since = self._unwanted[node.metadata.name][attachment.metadata.name]
-        return not is_true(node.status.conditions, "Ready") and now - since >= PATIENCE
+        is_ready = node is not None and is_true(node.status.conditions, "Ready")
+        return not is_ready and now - self._unwanted[key][name] >= PATIENCE
 
     def _tell(
         self, node: Node, present: Iterable[volumes.Attachment], detaches: bool, now: float

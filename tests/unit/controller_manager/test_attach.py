@@ -309,6 +309,26 @@ def test_two_nodes_do_not_get_one_disk_by_two_volumes() -> None:
     assert world.attachments == {"b": ""}, "the end of the attachment wakes the node that waits"
 
 
+@pytest.mark.parametrize(
+    ("used", "after", "left"), [([UNIQUE], PATIENCE - 1, {"a": "True"}), ([UNIQUE], PATIENCE, {}), ([], 0.0, {})]
+)
+def test_a_deleted_node_gets_time_to_unmount(used: list[str], after: float, left: dict[str, str]) -> None:
+    """Its machine may still run, and write."""
+    world = Attaching()
+    world.pod("one", "a")
+    world.turn()
+    world.attach()
+    world.node("a", volumesInUse=used, volumesAttached=[{"name": UNIQUE}])
+    world.turn()
+    world.drop(NODES, "a")
+    world.drop(PODS, "one")
+    world.turn()
+    world.now = NOW + after
+    world.asked.append("a")
+    world.turn()
+    assert world.attachments == left
+
+
 def test_an_ephemeral_volume_is_attached_only_for_the_pod_that_owns_its_claim() -> None:
     world = Attaching()
     claim: dict[str, Any] = {"metadata": {"name": "one-d", "namespace": "x"}, "spec": {"volumeName": "pv"}}

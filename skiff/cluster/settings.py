@@ -39,6 +39,8 @@ class Layout:
         self.pki = state / "pki"
         self.kubeconfigs = state / "kubeconfig"
         self.admin_kubeconfig = self.kubeconfigs / "admin.conf"
+        #: Here until services have been told of new kubeconfigs.
+        self.renewal = self.kubeconfigs / "renewal.part"
         self.etcd = state / "etcd"
         self.kubelet = state / "kubelet"
         self.containerd_root = state / "containerd"

@@ -8,6 +8,7 @@ from collections import defaultdict
 
 from component_base.clock import Clock
 from component_base.hosts import has_address
+from component_base.pki import write_private
 from component_base.processes import end_foreign
 from skiff.cluster import (
     certificates,
@@ -32,12 +33,17 @@ MAX_DEATHS = 5
 
 async def bring_up(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
     """Raises SettingsError. With `wait` it returns when the node is Ready."""
-    written = await prepare(wanted, layout, clock, say)
+    # After an interruption no file may be due, while services still use the certificates that they have read.
+    written = [one.name for one in layout.kubeconfigs.glob("*.conf")] if layout.renewal.exists() else []
+    if launch.supervisor_pid(layout):
+        write_private(layout.renewal, b"")
+    written += await prepare(wanted, layout, clock, say)
     if launch.supervisor_pid(layout):
         if wait and wanted.pods and await completion.is_deleted(wanted, layout):
             say(f"node {wanted.node_name} was deleted; the kubelet starts again, to register it")
             written.append("kubelet.conf")
         launch.restart_readers(layout, written)
+        layout.renewal.unlink(missing_ok=True)
         if changed := launch.changed(layout, plan.processes(wanted, layout)):
             say(f"new flags for {', '.join(changed)}")
         for process in (stale := launch.stale(layout)):

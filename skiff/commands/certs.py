@@ -59,10 +59,10 @@ def certs_store(folder: Path, addresses: tuple[str, ...]) -> None:
 def certs_renew(state_dir: Path, due: bool) -> None:
     """Renew all certificates, with the same authorities, and have the services use them."""
     layout = Layout.of(state_dir)
-    wanted, unfinished = settings.of(layout), layout.kubeconfigs / "renewal.part"
+    wanted = settings.of(layout)
     # After an interruption no file may be due, while services still use the certificates that they have read.
-    renews_all = not due or unfinished.exists()
-    write_private(unfinished, b"")
+    renews_all = not due or layout.renewal.exists()
+    write_private(layout.renewal, b"")
     if wanted.role == "worker":  # the kubelet renews its own
         renewed = asyncio.run(worker_certificates.renew(wanted, layout, SystemClock(), force=renews_all))
     else:
@@ -75,4 +75,4 @@ def certs_renew(state_dir: Path, due: bool) -> None:
         for path, theirs in user_kubeconfig.with_context(os.environ, ours):
             new = user_kubeconfig.add_context(theirs, ours, user_kubeconfig.CONTEXT)
             user_kubeconfig.write(path, {**theirs, "users": new["users"]})
-    unfinished.unlink(missing_ok=True)
+    layout.renewal.unlink(missing_ok=True)

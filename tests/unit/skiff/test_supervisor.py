@@ -5,6 +5,7 @@ import os
 import signal
 import subprocess
 import sys
+from contextlib import suppress
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
@@ -376,3 +377,25 @@ supervisor.execute_next(settings.Layout.of(pathlib.Path(sys.argv[1])))
 sys.exit("it has not begun")
 """
     assert subprocess.run([sys.executable, "-c", source, layout.state], check=False).returncode == 0
+
+
+async def test_services_get_their_new_certificates_also_after_an_interrupted_start(
+    layout: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """No file is due any more, but the services go on with what they have read, until that ends."""
+    layout.kubeconfigs.mkdir(parents=True, exist_ok=True)
+    (layout.kubeconfigs / "scheduler.conf").touch()
+    restart = Mock(side_effect=[InterruptedError, [], []])
+    for module, name, value in (
+        (launch, "supervisor_pid", lambda _: 1),
+        (launch, "changed", lambda *_: []),
+        (launch, "restart_readers", restart),
+        (starting, "prepare", AsyncMock(side_effect=[["scheduler.conf"], [], []])),
+        (starting, "_complete_master", AsyncMock()),
+    ):
+        monkeypatch.setattr(module, name, value)
+    for _ in range(3):
+        with suppress(InterruptedError):
+            wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1")
+            await starting.bring_up(wanted, layout, QuickClock(), print, wait=False)
+    assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]

@@ -37,6 +37,7 @@ COURSE = frozenset(("fate", "after", "ready_after", "exit_code"))
 class Container(msgspec.Struct):
     name: str
     image: str = ""
+    restartCount: int = 0
 
 
 class Spec(msgspec.Struct):
@@ -53,6 +54,7 @@ class Status(msgspec.Struct):
     startTime: str = ""
     podIP: str = ""
     conditions: list[Condition] = []
+    containerStatuses: list[Container] = []
 
 
 class Pod(msgspec.Struct):

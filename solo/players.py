@@ -196,13 +196,20 @@ class Players:
             if old is None or old.metadata.deletionTimestamp is None:
                 self._stop(uid)
                 self._acting[uid] = spawn(self._end(new), f"end {new.metadata.key}")
-        elif life is None and new.status.phase in ("", "Pending"):
-            life = self._lives[uid] = Life(new, fates.address(POD_NETWORK, next(self._addresses)))
+        elif life is None and new.status.phase not in ENDED:
+            life = self._lives[uid] = self._new_life(new)
             self._play(life)
         elif life is not None and old is not None:
             before, now = ((self.script(one), one.closed_gates, one.spec.activeDeadlineSeconds) for one in (old, new))
             if before != now:
                 self._play(life)
+
+    def _new_life(self, pod: fates.Pod) -> Life:
+        """A pod that an earlier process has played keeps its address, its start time and its count of restarts."""
+        addresses = (fates.address(POD_NETWORK, number) for number in self._addresses)
+        address = pod.status.podIP or next(one for one in addresses if not self._pods.indexed("address", one))
+        restarts = max((one.restartCount for one in pod.status.containerStatuses), default=0)
+        return Life(pod, address, restarts=restarts, seen_at=pod.status.startTime)
 
     def _stop(self, uid: str) -> None:
         if (acting := self._acting.pop(uid, None)) is not None:
@@ -245,7 +252,7 @@ class Players:
             await self._clock.keep_appointment(seconds)
         await self._until_heard(pod)
         if pod.metadata.finalizers and pod.status.phase not in ENDED:  # it stays, and its Job may wait for its end
-            life = self._lives.get(pod.metadata.uid) or Life(pod, fates.address(POD_NETWORK, next(self._addresses)))
+            life = self._lives.get(pod.metadata.uid) or self._new_life(pod)
             life.kill(self._clock.now())
             await self._report(life)
         condition = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}

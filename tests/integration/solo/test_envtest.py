@@ -248,3 +248,35 @@ def test_a_node_of_the_test_outlives_the_apiserver_beside_played_ones(
         assert "mine" in uids()
     finally:
         environment.stop()
+
+
+def test_pods_are_played_on_after_a_restart_of_the_apiserver(
+    programs: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    pods = "/api/v1/namespaces/default/pods"
+
+    def status(name: str, phase: str) -> Any:
+        wait_until(lambda: environment.client.get(f"{pods}/{name}").json()["status"]["phase"] == phase)
+        return environment.client.get(f"{pods}/{name}").json()["status"]
+
+    def run(name: str) -> Any:
+        spec = {"nodeName": "node-1", "containers": [{"name": "c", "image": "i"}]}
+        environment.client.post(pods, json={"metadata": {"name": name}, "spec": spec}).raise_for_status()
+        return status(name, "Running")
+
+    monkeypatch.setenv("SKIFF_ENVTEST", "nodes=1")
+    environment = Environment(programs, tmp_path)
+    environment.start()
+    try:
+        before = run("old")
+        environment.client.close()
+        environment.apiserver.stop()
+        environment.start_apiserver()
+        address = run("new")["podIP"]
+        fate = {"metadata": {"annotations": {"testing.skiff.dev/fate": "Completed"}}}
+        environment.client.patch(f"{pods}/old", json=fate, headers={"content-type": "application/merge-patch+json"})
+        after = status("old", "Succeeded")
+        assert (after["podIP"], after["startTime"]) == (before["podIP"], before["startTime"])
+        assert address != before["podIP"]
+    finally:
+        environment.stop()

@@ -186,3 +186,10 @@ def test_a_binding_in_a_namespace_gives_no_right_to_nodes(page: Page, shop: Shop
         page.get_by_role("option", name=resource, exact=True).click()
         expect(rows.filter(has_text="system:masters")).to_be_visible()
         expect(rows.filter(has_text="mayor")).to_have_count(count)
+
+
+def test_objects_without_a_uid_have_a_row_each(page: Page, shop: Shop) -> None:
+    """Such as the metrics of pods, and the states of components."""
+    log_in_as_admin(page, shop, "dashboard-admin-components", "#!/componentstatuses")
+    page.get_by_role("checkbox", name="Select scheduler").check()
+    expect(page.get_by_role("checkbox", name="Select controller-manager")).not_to_be_checked()

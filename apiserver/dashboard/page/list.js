@@ -5,7 +5,7 @@ import {
 } from "./libraries/core.js";
 import { Many } from "./actions.js";
 import { html } from "./html.js";
-import { useNow, useTable } from "./live.js";
+import { keyOf, useNow, useTable } from "./live.js";
 import { allKinds, discover, pathOf, placeOf, pluralOf } from "./kinds.js";
 import { go, link, useRoute } from "./route.js";
 import { useUsage } from "./usage.js";
@@ -82,7 +82,7 @@ class Row extends Component {
 }
 
 /** `rows` and `definitions` as in the server's Table. Arrow keys choose a row, Enter opens it. With `onPick(rows, isPicked)`, rows
- *  can be selected; `picked` has the uids of those that are. */
+ *  can be selected; `picked` has the keys of those that are. */
 export function LongTable({ kind, rows, definitions, withNamespace, height, label, picked, onPick }) {
   const frame = useRef(null);
   const now = useNow();
@@ -116,7 +116,7 @@ export function LongTable({ kind, rows, definitions, withNamespace, height, labe
       <${VisuallyHidden} aria-live="polite">${items[chosen]?.object.metadata.name}<//>
       <table aria-rowcount=${items.length + 1} style=${{ minWidth: narrow ? undefined : total * CHARACTER }}>
         <colgroup>${onPickHere && html`<col style=${{ width: 40 }} />`}${columns.map((one) => html`<col key=${one.name} style=${{ width: `${(100 * one.width) / total}%` }} />`)}</colgroup>
-        <thead><tr>${onPickHere && html`<th><input type="checkbox" aria-label="Select all" checked=${rows.every((row) => picked.has(row.object.metadata.uid))}
+        <thead><tr>${onPickHere && html`<th><input type="checkbox" aria-label="Select all" checked=${rows.every((row) => picked.has(keyOf(row)))}
             onChange=${(event) => onPick(rows, event.currentTarget.checked)} /></th>`}${columns.map((one) => html`
           <th key=${one.name} scope="col" aria-sort=${one.name !== sort.name ? "none" : sort.down ? "descending" : "ascending"}>
             <button onClick=${() => setSort({ name: one.name, down: sort.name === one.name && !sort.down })}>
@@ -126,8 +126,8 @@ export function LongTable({ kind, rows, definitions, withNamespace, height, labe
           ${before > 0 && html`<tr aria-hidden="true"><td colSpan=${columns.length} style=${{ height: before, padding: 0, border: 0 }}></td></tr>`}
           ${seen.map(({ index }) => {
             const row = items[index];
-            return html`<${Row} key=${row.object.metadata.uid} kind=${kind} row=${row} columns=${columns} index=${index} isChosen=${index === chosen}
-              onPick=${onPickHere} isPicked=${picked?.has(row.object.metadata.uid)} />`;
+            return html`<${Row} key=${keyOf(row)} kind=${kind} row=${row} columns=${columns} index=${index} isChosen=${index === chosen}
+              onPick=${onPickHere} isPicked=${picked?.has(keyOf(row))} />`;
           })}
           ${after > 0 && html`<tr aria-hidden="true"><td colSpan=${columns.length} style=${{ height: after, padding: 0, border: 0 }}></td></tr>`}
         </tbody>
@@ -151,10 +151,10 @@ export function ListPage({ kind, namespace }) {
   const [picked, setPicked] = useState(new Set());
   const isPast = Boolean(useRoute().query.at);
   const onPick = (some, isPicked) => setPicked((old) => {
-    const changed = some.map((row) => row.object.metadata.uid);
-    return isPicked ? new Set([...old, ...changed]) : new Set([...old].filter((uid) => !changed.includes(uid)));
+    const changed = some.map((row) => keyOf(row));
+    return isPicked ? new Set([...old, ...changed]) : new Set([...old].filter((key) => !changed.includes(key)));
   });
-  const chosen = list.items.filter((row) => picked.has(row.object.metadata.uid));
+  const chosen = list.items.filter((row) => picked.has(keyOf(row)));
   const words = filter.toLowerCase().split(/\s+/).filter(Boolean);
   const rows = useMemo(() => (words.length ? list.items.filter((row) => matches(row, words)) : list.items), [list.items, filter]);
   return html`

@@ -98,7 +98,7 @@ class LiveList {
       version = page.metadata.resourceVersion;
       more = page.metadata.continue;
       const head = this.asTable ? {} : { apiVersion: page.apiVersion, kind: page.kind.replace(/List$/, "") }; // items lack them
-      for (const item of (this.asTable ? page.rows : page.items) ?? []) found.set(uid(item), { ...head, ...item });
+      for (const item of (this.asTable ? page.rows : page.items) ?? []) found.set(keyOf(item), { ...head, ...item });
       if (page.columnDefinitions) this.state.columns = page.columnDefinitions;
       if (more && this.state.loading) this.publish({ items: [...found.values()], connected: true });
     } while (more);
@@ -119,8 +119,8 @@ class LiveList {
       const items = this.asTable ? (object.rows ?? []) : [object];
       for (const item of items) {
         version = (this.asTable ? item.object : item).metadata.resourceVersion;
-        if (type === "DELETED") this.rows.delete(uid(item));
-        else if (type !== "BOOKMARK") this.rows.set(uid(item), item);
+        if (type === "DELETED") this.rows.delete(keyOf(item));
+        else if (type !== "BOOKMARK") this.rows.set(keyOf(item), item);
       }
       if (type !== "BOOKMARK") this.gather();
     }
@@ -128,7 +128,8 @@ class LiveList {
   }
 }
 
-const uid = (item) => (item.object ?? item).metadata.uid;
+/** Tells objects, or rows of a table, apart. Some kinds, such as metrics, have no uid. */
+export const keyOf = ({ object, metadata = object.metadata }) => metadata.uid ?? `${metadata.namespace}/${metadata.name}`;
 
 /** The lines of an answer as they arrive. Browsers allow six such connections at a time, so each page uses at most one. */
 async function* streamed(path, signal) {

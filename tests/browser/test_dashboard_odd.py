@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from playwright.sync_api import Page, Route, expect
 
 from apiserver.discovery.serve import from_legacy
@@ -186,6 +188,25 @@ def test_a_binding_in_a_namespace_gives_no_right_to_nodes(page: Page, shop: Shop
         page.get_by_role("option", name=resource, exact=True).click()
         expect(rows.filter(has_text="system:masters")).to_be_visible()
         expect(rows.filter(has_text="mayor")).to_have_count(count)
+
+
+def test_the_way_of_a_pod_whose_owners_own_each_other(page: Page, shop: Shop) -> None:
+    def owned_by(name: str) -> dict[str, Any]:
+        uid = shop.api.get(f"{MAPS}/{name}").json()["metadata"]["uid"]
+        owner = {"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid, "controller": True}
+        return {"metadata": {"ownerReferences": [owner]}}
+
+    pod = "/api/v1/namespaces/shop/pods/chick"
+    shop.pod("shop", "chick")
+    for name in ("hen", "egg"):
+        shop.create(MAPS, name)
+    for path, owner in ((pod, "egg"), (f"{MAPS}/egg", "hen"), (f"{MAPS}/hen", "egg")):
+        shop.patch(path, owned_by(owner))
+    try:
+        log_in(page, shop, "viewer", "#!/pods/shop/chick?tab=way")
+        expect(page.locator(".way")).to_contain_text("hen")
+    finally:
+        shop.api.delete(f"{pod}?gracePeriodSeconds=0")
 
 
 def test_objects_without_a_uid_have_a_row_each(page: Page, shop: Shop) -> None:

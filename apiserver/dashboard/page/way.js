@@ -86,11 +86,12 @@ function useChain(pod) {
     const work = new AbortController();
     (async () => {
       const found = [];
-      for (let object = pod; object; ) {
+      for (let object = pod; ; ) {
         const owner = object.metadata.ownerReferences?.find((one) => one.controller);
         const kind = owner && byKind(owner.apiVersion, owner.kind);
         object = kind ? await get(pathOf(kind, pod.metadata.namespace, owner.name), { signal: work.signal }).catch(() => null) : null;
-        if (object) found.push({ ...object, kind: owner.kind });
+        if (!object || found.some((one) => one.metadata.uid === object.metadata.uid)) break; // owners may own each other
+        found.push({ ...object, kind: owner.kind });
       }
       if (!work.signal.aborted) setOwners(found);
     })();

@@ -190,6 +190,20 @@ def test_a_binding_in_a_namespace_gives_no_right_to_nodes(page: Page, shop: Shop
         expect(rows.filter(has_text="mayor")).to_have_count(count)
 
 
+def test_a_custom_object_with_nothing_among_its_conditions(page: Page, shop: Shop) -> None:
+    anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    group = establish(
+        shop.api, definition(version() | {"schema": anything, "selectableFields": [], "subresources": {}})
+    )
+    status = {"conditions": [None, {"type": "Ready", "status": "True"}]}
+    spec = {"selector": {"matchExpressions": [None]}}
+    shop.create(collection(group, "shop"), "gap", **crontab(group, "gap") | {"spec": spec, "status": status})
+    log_in_as_admin(page, shop, "dashboard-admin-gap", f"#!/{group}/crontabs/shop/gap")
+    expect(page.get_by_text("Ready: True")).to_be_visible()
+    shop.api.delete(f"{DEFINITIONS}/crontabs.{group}")
+    wait_until_gone(shop.api, f"{DEFINITIONS}/crontabs.{group}")
+
+
 def test_the_way_of_a_pod_whose_owners_own_each_other(page: Page, shop: Shop) -> None:
     def owned_by(name: str) -> dict[str, Any]:
         uid = shop.api.get(f"{MAPS}/{name}").json()["metadata"]["uid"]

@@ -14,9 +14,12 @@ function podState(pod) {
 
 const counted = (ready, wanted) => (ready >= wanted ? "Ready" : `Progressing: ${ready} of ${wanted}`);
 
+/** Custom kinds may have anything under this name. */
+export const conditionsOf = ({ status }) => (Array.isArray(status?.conditions) ? status.conditions.filter((one) => one?.type) : []);
+
 export function stateOf(kind, object) {
   const [spec, status] = [object.spec ?? {}, object.status ?? {}]; // custom kinds may have null
-  const conditions = Array.isArray(status.conditions) ? status.conditions : []; // custom kinds may mean something else
+  const conditions = conditionsOf(object);
   if (kind.id === "pods") return podState(object);
   if (object.metadata.deletionTimestamp) return "Terminating";
   if (kind.id === "apps/daemonsets") return counted(status.numberReady ?? 0, status.desiredNumberScheduled ?? 0);

@@ -10,6 +10,7 @@ import { byKind, kindOf, pathOf, placeOf } from "./kinds.js";
 import { LongTable } from "./list.js";
 import { useNow, useObjects, usePolled, useTable } from "./live.js";
 import { link, useRoute } from "./route.js";
+import { conditionsOf } from "./states.js";
 import { Usage } from "./usage.js";
 import { Why } from "./why.js";
 import { age, tone } from "./words.js";
@@ -248,7 +249,7 @@ function Rest({ object, isOpen }) {
 }
 
 export function Summary({ kind, object }) {
-  const conditions = Array.isArray(object.status?.conditions) ? object.status.conditions : [];
+  const conditions = conditionsOf(object);
   return html`<${Stack}>
     <${Why} kind=${kind} object=${object} />
     <${Special} kind=${kind} object=${object} />

@@ -190,6 +190,30 @@ def test_a_binding_in_a_namespace_gives_no_right_to_nodes(page: Page, shop: Shop
         expect(rows.filter(has_text="mayor")).to_have_count(count)
 
 
+def test_a_workload_has_the_pods_that_its_expressions_choose(page: Page, shop: Shop) -> None:
+    pods = "/api/v1/namespaces/shop/pods"
+    template: dict[str, Any] = {"spec": {"containers": [{"name": "web", "image": "web:1"}]}}
+    for track in ("stable", "canary"):
+        shop.create(pods, track, metadata={"name": track, "labels": {"app": "tracks", "track": track}}, **template)
+    expressions = [
+        {"key": "track", "operator": "In", "values": ["stable", "canary"]},
+        {"key": "track", "operator": "NotIn", "values": ["canary"]},
+        {"key": "app", "operator": "Exists"},
+        {"key": "retired", "operator": "DoesNotExist"},
+    ]
+    selector = {"matchLabels": {"app": "tracks"}, "matchExpressions": expressions}
+    template["metadata"] = {"labels": {"app": "tracks", "track": "stable"}}
+    sets = "/apis/apps/v1/namespaces/shop/replicasets"
+    shop.create(sets, "tracks", spec={"selector": selector, "template": template})
+    try:
+        log_in(page, shop, "viewer", "#!/apps/replicasets/shop/tracks")
+        expect(page.get_by_role("link", name="stable", exact=True)).to_be_visible()
+        assert page.get_by_role("link", name="canary", exact=True).count() == 0
+    finally:
+        for path in (f"{sets}/tracks", f"{pods}/stable", f"{pods}/canary"):
+            shop.api.delete(path)
+
+
 def test_a_custom_object_with_nothing_among_its_conditions(page: Page, shop: Shop) -> None:
     anything = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     group = establish(

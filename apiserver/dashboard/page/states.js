@@ -1,4 +1,4 @@
-// The state of an object in one word.
+// The state of an object in one word, and what else several pages read from it.
 
 function podState(pod) {
   if (pod.metadata.deletionTimestamp) return "Terminating";
@@ -16,6 +16,14 @@ const counted = (ready, wanted) => (ready >= wanted ? "Ready" : `Progressing: ${
 
 /** Custom kinds may have anything under this name. */
 export const conditionsOf = ({ status }) => (Array.isArray(status?.conditions) ? status.conditions.filter((one) => one?.type) : []);
+
+const term = ({ key, operator, values }) => ({ Exists: key, DoesNotExist: `!${key}` })[operator] ?? `${key} ${String(operator).toLowerCase()} (${values})`;
+
+/** Which pods belong to a workload, as the API takes it. */
+export function selectorOf({ spec }) {
+  const expressions = [spec?.selector?.matchExpressions].flat().filter((one) => one?.key);
+  return [...Object.entries(spec?.selector?.matchLabels ?? {}).map((pair) => pair.join("=")), ...expressions.map(term)].join();
+}
 
 export function stateOf(kind, object) {
   const [spec, status] = [object.spec ?? {}, object.status ?? {}]; // custom kinds may have null

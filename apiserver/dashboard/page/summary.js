@@ -10,7 +10,7 @@ import { byKind, kindOf, pathOf, placeOf } from "./kinds.js";
 import { LongTable } from "./list.js";
 import { useNow, useObjects, usePolled, useTable } from "./live.js";
 import { link, useRoute } from "./route.js";
-import { conditionsOf } from "./states.js";
+import { conditionsOf, selectorOf } from "./states.js";
 import { Usage } from "./usage.js";
 import { Why } from "./why.js";
 import { age, tone } from "./words.js";
@@ -212,9 +212,6 @@ function Data({ data, secret }) {
       <${Code} block mah=${260}>${text}<//></div>`;
   })}<//><//>`;
 }
-
-/** Which pods belong to a workload, as the API takes it. */
-export const selectorOf = ({ spec }) => Object.entries(spec?.selector?.matchLabels ?? {}).map((pair) => pair.join("=")).join();
 
 const OWN_PARTS = ["pods", "services", "nodes", "secrets", "configmaps", "batch/cronjobs", "networking.k8s.io/ingresses"];
 

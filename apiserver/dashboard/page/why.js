@@ -5,6 +5,7 @@ import { html } from "./html.js";
 import { allKinds, kindOf, pathOf } from "./kinds.js";
 import { usePolled } from "./live.js";
 import { useRoute } from "./route.js";
+import { selectorOf } from "./states.js";
 
 const LOOK_MS = 15_000;
 let meanings; // patterns for the words of services, each with a sentence: the table of skiffctl
@@ -50,9 +51,8 @@ function sentence(pod) {
 /** `object` is a pod, of which the metadata are enough, or a workload. */
 export function Why({ kind, object }) {
   const isPast = Boolean(useRoute().query.at);
-  const { metadata, spec } = object;
-  const labels = Object.entries(spec?.selector?.matchLabels ?? {}).map((pair) => pair.join("="));
-  const query = kind.id === "pods" ? { fieldSelector: `metadata.name=${metadata.name}` } : labels.length && { labelSelector: labels.join() };
+  const [{ metadata }, labelSelector] = [object, selectorOf(object)];
+  const query = kind.id === "pods" ? { fieldSelector: `metadata.name=${metadata.name}` } : labelSelector && { labelSelector };
   const path = query && !isPast && `${pathOf(kindOf("pods"), metadata.namespace)}?${new URLSearchParams({ ...query, limit: 20 })}`;
   const found = usePolled(async (signal) => {
     if (!path) return "";

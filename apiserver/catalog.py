@@ -64,12 +64,9 @@ class Catalog:
         for one in GROUP_VERSIONS:
             if (one.group, one.version) in self._by_version:
                 found.setdefault(one.group, []).append(one.version)
-        dynamic: dict[str, list[str]] = {}
-        for group, version in self._by_version:
-            if version not in found.get(group, ()):
-                dynamic.setdefault(group, []).append(version)
-        for group in sorted(dynamic):
-            found.setdefault(group, []).extend(sorted(dynamic[group], key=version_rank))
+        for group, version in sorted(self._by_version, key=lambda one: (one[0], version_rank(one[1]))):
+            if version not in found.setdefault(group, []):
+                found[group].append(version)
         return list(found.items())
 
     def has_group_version(self, group: str, version: str) -> bool:

@@ -134,14 +134,12 @@ class Availability:
         self._backends.touched.set()
 
     async def _ask(self, backend: AggregatedServer) -> Obj:
-        problem = await self._ask_once(backend)
-        if not problem:
+        if not (problem := await self._ask_once(backend)):
             return PASSED
         asking = [asyncio.ensure_future(self._ask_once(backend)) for _ in range(ATTEMPTS - 1)]
         try:
             for one in asyncio.as_completed(asking):
-                problem = await one
-                if not problem:
+                if not (problem := await one):
                     return PASSED
         finally:
             for task in asking:
@@ -151,17 +149,14 @@ class Availability:
 
     async def _ask_once(self, backend: AggregatedServer) -> str:
         try:
-            address = self._transport.resolve(backend)
-            url = f"https://{address.authority}{backend.path}"
+            url = f"https://{self._transport.resolve(backend).authority}{backend.path}"
             response = await self._transport.get(backend, backend.path, AGGREGATOR, ANSWER_SECONDS)
         except StatusError as error:
             return error.message
         except Unreachable as error:
             return f"failing or missing response from {url}: {error}"
-        if not 200 <= response.status_code < 300:
-            said = f"bad status from {url}: {response.status_code}"
-            return f"failing or missing response from {url}: {said}"
-        return ""
+        bad = f"failing or missing response from {url}: bad status from {url}: {response.status_code}"
+        return "" if response.is_success else bad
 
     async def _write(self, name: str, condition: Obj) -> None:
         is_unavailable = condition["status"] != "True"

@@ -5,7 +5,6 @@ A server that does not answer keeps its last known resources, marked `Stale`.
 """
 
 import asyncio
-import copy
 import logging
 from collections.abc import Iterable, Mapping
 from typing import Any
@@ -219,17 +218,10 @@ def _free_name(name: str, own: int, marks: Mapping[str, int]) -> str:
 
 
 def _renamed(value: Any, names: dict[str, str]) -> Any:
-    if not names:
+    if names and isinstance(value, list):
+        return [_renamed(one, names) for one in value]
+    if not names or not isinstance(value, dict):
         return value
-    value = copy.deepcopy(value)
-    waiting = [value]
-    while waiting:
-        one = waiting.pop()
-        if isinstance(one, dict):
-            reference = str(one.get("$ref", ""))
-            if reference.removeprefix(REFERENCE) in names and reference.startswith(REFERENCE):
-                one["$ref"] = REFERENCE + names[reference.removeprefix(REFERENCE)]
-            waiting.extend(one.values())
-        elif isinstance(one, list):
-            waiting.extend(one)
-    return value
+    found = {key: _renamed(one, names) for key, one in value.items()}
+    before, _, name = str(value.get("$ref", "")).partition(REFERENCE)
+    return found | {"$ref": REFERENCE + names[name]} if name in names and not before else found

@@ -6,6 +6,7 @@ import asyncio
 import ssl
 from collections.abc import Mapping, MutableMapping
 from typing import Any
+from urllib.parse import quote
 
 from apimachinery.errors import StatusError
 from apiserver.aggregation.backends import AggregatedServer
@@ -33,12 +34,11 @@ class Forwarder:
 
     async def __call__(self, backend: AggregatedServer, exchange: Exchange) -> None:
         """Forwards a request that is authenticated and authorised; headers tell the other server who the user is."""
-        if not backend.available:
-            await refuse(exchange, "service unavailable")
-            return
         try:
-            address = self._transport.resolve(backend)
+            address = self._transport.resolve(backend) if backend.available else None
         except StatusError:
+            address = None
+        if address is None:
             await refuse(exchange, "service unavailable")
             return
         headers = exchange.scope["headers"]
@@ -115,10 +115,7 @@ def identity(user: User) -> Headers:
 
 def escaped(key: str) -> str:
     """Percent-encodes what a header name cannot hold; the other server decodes it."""
-    kept = "!#$&'*+-.^_`|~"
-    return "".join(
-        c if c.isascii() and (c.isalnum() or c in kept) else "".join(f"%{b:02X}" for b in c.encode()) for c in key
-    )
+    return quote(key, safe="!#$&'*+^`|")
 
 
 class BackendTransport(TlsClients):

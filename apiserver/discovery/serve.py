@@ -78,12 +78,9 @@ class Discovery:
         if len(parts) == 1:
             groups = [_group(name, versions) for name, versions in served if name]
             return {"kind": "APIGroupList", "apiVersion": "v1", "groups": groups}
-        if legacy:
-            found = resource_list(self._catalog, "", parts[1])
-        elif len(parts) == 2:
-            found = group(served, parts[1])
-        else:
-            found = resource_list(self._catalog, parts[1], parts[2])
+        if len(parts) == 2 and not legacy:  # the caller has found the group
+            return {"kind": "APIGroup", "apiVersion": "v1", **_group(parts[1], dict(served)[parts[1]])}
+        found = resource_list(self._catalog, "" if legacy else parts[1], parts[-1])
         if found is None:
             raise errors.path_not_found()
         return found
@@ -96,11 +93,10 @@ def aggregated_version(accept: str) -> str:
         parameters = dict(item.partition("=")[::2] for item in rest)
         if media != "application/json":
             continue
-        if parameters.get("g") == _AGGREGATED and parameters.get("as") == "APIGroupDiscoveryList":
-            if parameters.get("v") in ("v2", "v2beta1"):
-                return parameters["v"]
-            continue
-        return ""
+        if (parameters.get("g"), parameters.get("as")) != (_AGGREGATED, "APIGroupDiscoveryList"):
+            return ""
+        if parameters.get("v") in ("v2", "v2beta1"):
+            return parameters["v"]
     return ""
 
 
@@ -121,13 +117,6 @@ class Others(Protocol):
         """An entry of aggregated discovery; None for a version that is answered here."""
 
 
-def group(served: Groups, name: str) -> Obj | None:
-    for known, versions in served:
-        if known == name and name:
-            return {"kind": "APIGroup", "apiVersion": "v1", **_group(name, versions)}
-    return None
-
-
 def _group(name: str, versions: list[str]) -> Obj:
     listed = [{"groupVersion": join_api_version(name, version), "version": version} for version in versions]
     return {"name": name, "versions": listed, "preferredVersion": listed[0]}
@@ -143,10 +132,8 @@ def resource_list(catalog: Catalog, name: str, version: str) -> Obj | None:
         # In upstream's order: custom resources have `status` before `scale`.
         inside = sorted(info.subresources, key=lambda one: one.name, reverse=info.custom is not None)
         resources += [_subresource(info, one) for one in inside]
-    head = {"kind": "APIResourceList", "groupVersion": join_api_version(name, version)}
-    if name:
-        head = {"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": join_api_version(name, version)}
-    return {**head, "resources": resources}
+    head = {"kind": "APIResourceList", **({"apiVersion": "v1"} if name else {})}
+    return {**head, "groupVersion": join_api_version(name, version), "resources": resources}
 
 
 def _resource(info: ResourceInfo) -> Obj:
@@ -171,9 +158,7 @@ def _subresource(info: ResourceInfo, one: SubresourceInfo) -> Obj:
     described: Obj = {"name": f"{info.plural}/{one.name}", "singularName": "", "namespaced": info.namespaced}
     if (one.group, one.version) != (info.group, info.version):
         described["group"], described["version"] = one.group, one.version
-    described["kind"] = one.kind
-    described["verbs"] = list(one.verbs)
-    return described
+    return described | {"kind": one.kind, "verbs": list(one.verbs)}
 
 
 def aggregated(catalog: Catalog, served: Groups, others: Others | None, legacy: bool, version: str) -> Obj:

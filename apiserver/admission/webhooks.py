@@ -68,7 +68,7 @@ class Webhooks(Plugin):
 
         answers = Answers(self._authorizer)
         known = bindings(request, invocation.info, *await seen_as(invocation.info, request), answers)
-        conditions = hook.compiled_conditions()
+        conditions = hook.compiled_conditions
         found = await settled(lambda: conditions.evaluate(known, fail=not hook.ignore_failures), answers)
         if found.error:
             log.warning("match conditions of webhook %s failed, the request is refused: %s", hook.name, found.error)

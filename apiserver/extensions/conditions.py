@@ -68,24 +68,17 @@ def _names(obj: Obj, used: Used, now: float) -> None:
     if bad:
         problems.append(("ShortNamesConflict", aggregate(f"{quote(name)} is already in use" for name in bad)))
     else:
-        _copy(wanted, result, "shortNames")
+        result["shortNames"] = wanted.get("shortNames")
     take("kind", used.kinds)
     take("listKind", used.kinds)
-    _copy(wanted, result, "categories")
-    status["acceptedNames"] = result
+    result["categories"] = wanted.get("categories")
+    status["acceptedNames"] = {field: name for field, name in result.items() if name not in (None, [])}
     if problems:
         put(obj, "NamesAccepted", False, *problems[-1], now)
         if not condition(obj, "Established"):
             put(obj, "Established", False, "NotAccepted", "not all names are accepted", now)
     else:
         put(obj, "NamesAccepted", True, "NoConflicts", "no conflicts found", now)
-
-
-def _copy(source: Obj, target: Obj, field: str) -> None:
-    if source.get(field):
-        target[field] = source[field]
-    else:
-        target.pop(field, None)
 
 
 def _establish(obj: Obj, now: float) -> None:

@@ -1,6 +1,5 @@
 """Conversion of custom objects by a webhook: sends a ConversionReview and checks the answer."""
 
-import copy
 import uuid
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
@@ -32,8 +31,7 @@ class Converter:
         asked = [one for one in objs if one["apiVersion"] != target.api_version]
         if not asked:
             return list(objs)
-        group, version = asked[0]["apiVersion"].rsplit("/", 1)
-        what = f"conversion webhook for {group}/{version}, Kind={asked[0]['kind']}"
+        what = f"conversion webhook for {asked[0]['apiVersion']}, Kind={asked[0]['kind']}"
         try:
             converted = iter(await self._ask(conversion, target, asked, what))
         except (WebhookError, ConversionFailed) as error:
@@ -107,7 +105,7 @@ def _checked(made: Any, was: Obj, target: "CustomVersion", what: str, which: str
 
 
 def _metadata(made: Obj, was: Obj, head: str) -> Obj:
-    result = copy.copy(was)
+    result = dict(was)
     for name in ("labels", "annotations"):
         given = made.get(name)
         if given is None:

@@ -83,13 +83,8 @@ class TokenRequests:
         token = self._sign(account, bound, spec, now, token_id)
         call.annotations["authentication.kubernetes.io/issued-credential-id"] = f"JTI={token_id}"
         spec.setdefault("boundObjectRef", None)
-        return {
-            "kind": "TokenRequest",
-            "apiVersion": f"{GROUP}/v1",
-            "metadata": metadata,
-            "spec": spec,
-            "status": {"token": token, "expirationTimestamp": timestamps.format(now + spec["expirationSeconds"])},
-        }
+        status = {"token": token, "expirationTimestamp": timestamps.format(now + spec["expirationSeconds"])}
+        return {"kind": "TokenRequest", "apiVersion": f"{GROUP}/v1", **body, "status": status}
 
     def _sign(self, account: Obj, bound: dict[str, Obj], spec: Obj, now: int, token_id: str) -> str:
         metadata, seconds = account["metadata"], spec["expirationSeconds"]

@@ -5,7 +5,8 @@ the resource, the operation and the scope, and is cached for each combination.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from apimachinery import Obj
@@ -27,7 +28,7 @@ EXEMPT_KINDS = POLICY_KINDS | {"ValidatingWebhookConfiguration", "MutatingWebhoo
 DEFAULT_SECONDS = 10
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Webhook:
     """One entry of a configuration, with its defaults filled in."""
 
@@ -45,15 +46,13 @@ class Webhook:
     side_effects: str = "None"
     versions: tuple[str, ...] = ("v1",)
     timeout: float = DEFAULT_SECONDS
-    _compiled: "list[MatchConditions]" = field(default_factory=list, compare=False)
 
+    @cached_property
     def compiled_conditions(self) -> "MatchConditions":
         """Compiled at the first use, and kept as long as the configuration."""
-        if not self._compiled:
-            from kinds.admissionregistration.expressions.conditions import MatchConditions
+        from kinds.admissionregistration.expressions.conditions import MatchConditions
 
-            self._compiled.append(MatchConditions(self.conditions))
-        return self._compiled[0]
+        return MatchConditions(self.conditions)
 
     @property
     def key(self) -> tuple[str, str, int]:

@@ -39,17 +39,11 @@ class AdmissionResponse:
     annotations: Mapping[str, str] = field(default_factory=dict)
 
 
-def version_of(accepted: tuple[str, ...]) -> str:
-    """The first version that we support. Raises BadReview."""
-    for version in accepted:
-        if version in VERSIONS:
-            return version
-    raise BadReview("webhook does not accept known AdmissionReview versions (v1, v1beta1)")
-
-
 def review_of(request: AdmissionRequest, invocation: Invocation, obj: Obj | None, old: Obj | None) -> Review:
     """`obj` and `old` are in the version in which the webhook sees them. Raises BadReview."""
-    version = version_of(invocation.hook.versions)
+    version = next((one for one in invocation.hook.versions if one in VERSIONS), None)
+    if version is None:
+        raise BadReview("webhook does not accept known AdmissionReview versions (v1, v1beta1)")
     uid = str(uuid.uuid4())
     body = {**attributes(request, invocation.info), "uid": uid, "object": obj, "oldObject": old}
     return Review(uid, version, {"kind": "AdmissionReview", "apiVersion": f"{GROUP}/{version}", "request": body})
@@ -79,9 +73,7 @@ def attributes(request: AdmissionRequest, seen: ResourceInfo) -> Obj:
 
 def namespace_of(request: AdmissionRequest) -> str:
     """A Namespace object counts as being in itself."""
-    if request.info.group_resource == "namespaces":
-        return request.name
-    return request.namespace
+    return request.name if request.info.group_resource == "namespaces" else request.namespace
 
 
 def _kind(request: AdmissionRequest, info: ResourceInfo) -> Obj:

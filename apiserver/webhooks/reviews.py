@@ -76,19 +76,17 @@ class ReviewClient:
 
     async def ask(self, review: Obj, shape: type[T]) -> T:
         """The answer's `status`. Raises WebhookError, also if it has not this shape: "false" is not False."""
-        pause = self._first_pause
         for attempt in range(TRIES):
+            if attempt:
+                await self._clock.sleep(self._first_pause * PAUSE_FACTOR ** (attempt - 1))
             try:
                 async with asyncio.timeout(self._seconds):
                     return await self._once(review, shape)
             except _Momentary as error:
-                if attempt + 1 == TRIES:
-                    raise WebhookError(str(error)) from None
+                failure = str(error)
             except TimeoutError:
                 raise WebhookError(f'Post "{self._server.url}": {DEADLINE}') from None
-            await self._clock.sleep(pause)
-            pause *= PAUSE_FACTOR
-        raise AssertionError("the loop returns or raises")
+        raise WebhookError(failure)
 
     async def _once(self, review: Obj, shape: type[T]) -> T:
         try:

@@ -119,9 +119,7 @@ def stale(layout: Layout) -> list[status.ProcessStatus]:
         files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
         return process.state == "backoff" or any(size(one) and one.stat().st_mtime > process.since for one in files)
 
-    return (
-        [process for process in status.processes(layout.status) if is_stale(process)] if supervisor_pid(layout) else []
-    )
+    return [*filter(is_stale, status.processes(layout.status))] if supervisor_pid(layout) else []
 
 
 def restart_readers(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:

@@ -63,7 +63,6 @@ export async function discover() {
           plural: one.resource,
           kind: one.responseKind.kind,
           namespaced: one.scope === "Namespaced",
-          verbs: one.verbs,
           subresources: (one.subresources ?? []).map((sub) => sub.subresource),
           shortNames: one.shortNames ?? [],
         });

@@ -157,6 +157,9 @@ def test_a_node_under_fire(cluster: Cluster, newest: Kubectl, namespace: str, tm
     answers = Counter(newest("logs", "-n", namespace, "asker").stdout.splitlines())
     print(f"{len(deeds)} Jobs; requests beside them: {dict(answers)}")
     jobs = [one["metadata"]["name"] for one in newest.json("get", "-n", namespace, "jobs")["items"]]
+    for name in deeds - Counter(jobs):
+        for pod in newest.pods(namespace, f"job-name={name}"):
+            print(pod["metadata"]["name"], [one["state"] for one in pod["status"]["containerStatuses"]])
     assert deeds == Counter(jobs)
     assert bystanders() == before
     assert list(answers) == ["answered"]

@@ -159,7 +159,10 @@ def test_a_node_under_fire(cluster: Cluster, newest: Kubectl, namespace: str, tm
     jobs = [one["metadata"]["name"] for one in newest.json("get", "-n", namespace, "jobs")["items"]]
     for name in deeds - Counter(jobs):
         for pod in newest.pods(namespace, f"job-name={name}"):
-            print(pod["metadata"]["name"], [one["state"] for one in pod["status"]["containerStatuses"]])
+            print(pod["metadata"]["name"], pod["metadata"]["creationTimestamp"], pod["status"]["containerStatuses"])
+        print(
+            *(line for line in newest("get", "events", "-n", namespace).stdout.splitlines() if name in line), sep="\n"
+        )
     assert deeds == Counter(jobs)
     assert bystanders() == before
     assert list(answers) == ["answered"]

@@ -40,8 +40,8 @@ async def patch_command(session: Session, **given: Any) -> None:
     async for target, before in current(session, given):
         target = target.below(given["subresource"])
         obj = await patched(session, target, before, patch, given, _KINDS[given["kind"]])
-        version = obj["metadata"].get("resourceVersion")
-        same = given["dry_run"] != "client" and before["metadata"].get("resourceVersion") == version
+        versions = {one["metadata"].get("resourceVersion") for one in (before, obj)}
+        same = obj == before if not given["subresource"] else len(versions) == 1 and given["dry_run"] != "client"
         report(obj, "patched (no change)" if same else "patched", given["output"], given["dry_run"])
 
 

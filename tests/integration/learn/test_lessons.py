@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from component_base.pki import write_file
 from skiff.ctl.__main__ import run
 from skiff.ctl.commands import learn
 from skiff.learn import exam
@@ -89,18 +90,19 @@ def test_an_exam_ends_by_itself_and_tells_what_was_done(
     assert run(["learn", "start"]) == 1, "no lessons and no hints meanwhile"
     assert run(["patch", "configmap", "old-orders", "--type=merge", "-p", '{"metadata": {"finalizers": [""]}}']) == 1
     assert run(["patch", "configmap", "old-orders", "--type=merge", "-p", '{"metadata": {"finalizers": null}}']) == 0
+    assert capsys.readouterr().out.endswith("configmap/old-orders patched\n")
     assert run(["create", "configmap", "more", "--from-literal=a=b"]) == 0
     folder = tmp_path / "skiff" / "exam"
     wait_for(lambda: folder.joinpath("log").read_text().count('"verb": "create"'))
+    os.kill(int(log_keeper(folder)), signal.SIGKILL)  # as when the machine stops
+    wait_for(lambda: not log_keeper(folder))
     state = json.loads((folder / "exam.json").read_text())
     (folder / "exam.json").write_text(json.dumps({**state, "server": "https://elsewhere:6443"}))
     assert run(["learn", "exam", "show", "1"]) == run(["learn", "exam", "end"]) == 1, "other clusters stay as they are"
     (folder / "exam.json").write_text(json.dumps(state))
-    os.kill(int(log_keeper(folder)), signal.SIGKILL)  # as when the machine stops
-    wait_for(lambda: not log_keeper(folder))
     assert run(["learn", "exam"]) == 0
     assert log_keeper(folder)
-    (folder / "exam.json").write_text(json.dumps({**state, "end": time.time()}))
+    write_file(folder / "exam.json", json.dumps({**state, "end": time.time()}).encode(), 0o600)  # it is being read
     wait_for(lambda: (folder / "report").exists())
     capsys.readouterr()
     assert run(["learn", "exam"]) == 0

@@ -5,9 +5,10 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from component_base.rpc import RpcError
+from component_base.rpc import Code, RpcError
 from component_base.shared_trees import remove_tree
 from cri_shim import records
+from cri_shim.assembly import RESTART_SECONDS, answer_of
 from cri_shim.backend import NewContainer
 from cri_shim.containerd.containerd_records import ContainerdRecords
 from cri_shim.containerd.image_mounts import layers_for, mount_images, release_images, unsynced
@@ -72,29 +73,55 @@ class ContainerdContainers:
         )
 
     async def start(self, record: ContainerRecord) -> ContainerIO:
-        containerd, io = self._containerd, self.output(record)
+        io = self.output(record)
         try:
-            mounts = self._layers.pop(record.id, None) or await containerd.snapshot_mounts(record.id)
             await asyncio.to_thread(io.prepare)
-            mounts = await asyncio.to_thread(unsynced, mounts, self._core.traits)
             io.open()
-            config, sandbox = record.container_config(), self._core.store.sandbox(record.sandbox_id)
-            users = config.linux.security_context.namespace_options.userns_options
-            folder = os.path.join(self._core.settings.state, "layers", record.id)
-            with layers_for(users, sandbox.namespace("user"), mounts, folder) as mapped:
-                record.pid = await containerd.create_task(
-                    record.id,
-                    mapped,
-                    stdin=io.stdin_path,
-                    stdout=io.stdout_path,
-                    stderr=io.stderr_path,
-                    terminal=config.tty,
-                )
-            await containerd.start(record.id)
+            try:
+                await self._run(record, io)
+            except RpcError as error:
+                if error.code != Code.UNAVAILABLE:
+                    raise
+                # The process may run all the same. If its start counted as failed, a Job would do its work twice.
+                await answer_of(lambda: self._go_on(record, io), self._core.clock, RESTART_SECONDS)
         except Exception:
             io.close(remove=True)
             raise
         return io
+
+    async def _run(self, record: ContainerRecord, io: ContainerIO) -> None:
+        core, containerd, config = self._core, self._containerd, record.container_config()
+        mounts = self._layers.pop(record.id, None) or await containerd.snapshot_mounts(record.id)
+        mounts = await asyncio.to_thread(unsynced, mounts, core.traits)
+        users = config.linux.security_context.namespace_options.userns_options
+        folder = os.path.join(core.settings.state, "layers", record.id)
+        with layers_for(users, core.store.sandbox(record.sandbox_id).namespace("user"), mounts, folder) as mapped:
+            record.pid = await containerd.create_task(
+                record.id,
+                mapped,
+                stdin=io.stdin_path,
+                stdout=io.stdout_path,
+                stderr=io.stderr_path,
+                terminal=config.tty,
+            )
+        await containerd.start(record.id)
+
+    async def _go_on(self, record: ContainerRecord, io: ContainerIO) -> None:
+        """Completes a start during which containerd went away."""
+        task = await self._containerd.task(record.id)
+        try:
+            if task is None and not record.pid:  # with a pid it has ended, and containerd since 1.7 has forgotten it
+                await self._run(record, io)
+            elif task is not None and task.status == pb.UNKNOWN:
+                raise RpcError(Code.DEADLINE_EXCEEDED, f"the containerd-shim of {record.id} does not answer")
+            elif task is not None and task.status == pb.CREATED:
+                record.pid = task.pid
+                await self._containerd.start(record.id)
+        except RpcError as error:
+            if error.code == Code.ALREADY_EXISTS:  # a half-made task, whose clean-up would kill a new one of its name
+                raise RpcError(Code.UNKNOWN, "containerd ended while it made the process, which has not run") from None
+            if "already running" not in error.message:  # runc has started it, and containerd never learns that
+                raise
 
     async def signal(self, container_id: str, number: int) -> None:
         try:

@@ -128,10 +128,13 @@ class ContainerdEvents:
     async def reconcile(self) -> None:
         """Corrects our records by the tasks that exist."""
         started = {record.id for record in self._core.store.containers.values() if record.started_at}
+        live = set(self._core.store.live_sandboxes)
         core, tasks = self._core, await self._containerd.tasks()
         for sandbox in list(core.store.sandboxes.values()):
+            if sandbox.id in core.store.live_sandboxes and sandbox.id not in live:  # the list is older than its start
+                continue
             task = tasks.get(sandbox.id)
-            running = task is not None and sandbox.pid and task.status in (pb.RUNNING, pb.PAUSED)
+            running = task is not None and sandbox.pid and task.status not in (pb.CREATED, pb.STOPPED)
             # After a reboot the files may still exist, but the namespaces are no longer mounted on them.
             pinned = sandbox.pinned and all(linux_syscalls.is_pinned(path) for path in sandbox.pinned.values())
             if (running or pinned) and not sandbox.stopped:
@@ -152,38 +155,37 @@ class ContainerdEvents:
             if task is not None and not record.started_at:  # containerd went away while it started the process
                 await self._abandon(record)
             return
-        if running.lock.locked():
-            # A request of this process is starting or stopping it right now; its end may have been missed all the same.
+        if running.lock.locked() or (task is not None and task.status == pb.UNKNOWN):
+            # A request is starting or stopping it right now, or its containerd-shim is too slow to tell its state.
             background.spawn(self._look_again(record, running), f"state of {record.id[:12]}")
-            return
-        if task is not None and not record.started_at:
-            # The earlier process died between creating the task and recording that it runs.
-            record.started_at, record.pid = self._core.now_ns(), task.pid
-        if task is not None and task.status != pb.CREATED and running.io is None:
-            await self._follow_output(record, running)
-        if task is not None and task.status == pb.STOPPED:
-            await self.container_exited(record.id, task.exit_status, task.exited_at)
-        elif task is not None and task.status == pb.CREATED:
-            await self._abandon(record)
-        elif task is None and record.started_at:
-            if self.connected.is_set():
+        elif task is None:
+            if record.started_at and self.connected.is_set():
                 background.spawn(self._wait_for_exit(record), f"end of {record.id[:12]}")
-            else:
+            elif record.started_at:
                 await self._lifecycle.lost(record)
+        elif task.status == pb.CREATED and not record.started_at:
+            await self._abandon(record)
+        else:
+            if not record.started_at:  # the earlier process died between starting the task and recording that
+                record.started_at, record.pid = self._core.now_ns(), task.pid
+            if running.io is None:
+                await self._follow_output(record, running)
+            if task.status == pb.STOPPED:
+                await self.container_exited(record.id, task.exit_status, task.exited_at)
 
     async def _abandon(self, record: ContainerRecord) -> None:
         await self._containers.signal(record.id, 9)
         await self._delete_task(record.id)
-        record.started_at = record.pid = 0
 
     async def _look_again(self, record: ContainerRecord, running: Running) -> None:
-        async with running.lock:
-            pass
-        if record.id in self._core.store.containers and record.started_at:
-            try:
-                await self._reconcile_container(record, (await self._containerd.tasks()).get(record.id))
-            except RpcError as error:
-                logger.info("containerd is away again (%s), and then all are looked at", error.message)
+        """containerd waits two seconds for a state, so this never spins."""
+        try:
+            async with running.lock:
+                task = await self._containerd.task(record.id)
+            if record.id in self._core.store.containers:
+                await self._reconcile_container(record, task)
+        except RpcError as error:
+            logger.info("containerd is away again (%s), and then all are looked at", error.message)
 
     async def _follow_output(self, record: ContainerRecord, running: Running) -> None:
         """One container's files must not keep the others from being followed, so errors are only logged."""

@@ -11,6 +11,7 @@ from typing import Any
 
 from component_base.rpc import Code, RpcError, ignore_missing
 from cri_shim import linux_syscalls
+from cri_shim.assembly import RESTART_SECONDS, answer_of
 from cri_shim.backend import NewContainer
 from cri_shim.cgroups import CgroupReader
 from cri_shim.containers.inputs import container_inputs
@@ -22,7 +23,7 @@ from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.engine_api import Docker
 from cri_shim.docker.images import DockerImages
 from cri_shim.docker.memory_watch import MemoryWatch
-from cri_shim.docker.output import DockerOutput
+from cri_shim.docker.output import DockerOutput, nanoseconds
 from cri_shim.images.built_in import pause_image
 from cri_shim.images.image_catalog import ImageInfo
 from cri_shim.oci.oci_spec import container_spec, sandbox_spec
@@ -151,12 +152,18 @@ class DockerContainers:
         return None
 
     async def start(self, record: ContainerRecord) -> DockerOutput:
-        output = DockerOutput(self._docker, record)
+        output, path = DockerOutput(self._docker, record), f"/containers/{record.id}"
         output.open()
         await self.watch_memory(record)
+
+        async def run() -> None:
+            # If Docker went away, the process may have run all the same, and must not run twice.
+            if not nanoseconds((await self._docker.call("GET", f"{path}/json"))["State"]["StartedAt"]):
+                await self._docker.call("POST", f"{path}/start")
+            record.pid = (await self._docker.call("GET", f"{path}/json"))["State"]["Pid"]
+
         try:
-            await self._docker.call("POST", f"/containers/{record.id}/start")
-            record.pid = (await self._docker.call("GET", f"/containers/{record.id}/json"))["State"]["Pid"]
+            await answer_of(run, self._core.clock, RESTART_SECONDS)
         except RpcError:
             output.close()
             raise

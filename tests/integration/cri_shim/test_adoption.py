@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import time
+from pathlib import Path
 
 import pytest
 
@@ -251,4 +252,85 @@ async def test_a_restart_of_containerd_is_survived(shim: Node) -> None:
     seen = len(numbers(shim, pod))
     await until(lambda: len(numbers(shim, pod)), lambda count: count > seen + 5)
     assert (await shim.exec(container, "true")).exit_code == 0
+    await shim.remove(sandbox)
+
+
+#: It holds still once, before or after one of runc's commands.
+SLOW_STEP = """#!/bin/sh
+hold() {{ case " $* " in " {when} "*" {step} "*) mkdir {mark} 2>/dev/null && sleep 1; esac; }}
+hold before "$@"
+runc "$@" || exit
+hold after "$@"
+exit 0
+"""
+
+
+@pytest.mark.parametrize("when", ["before", "after"])
+@pytest.mark.parametrize("step", ["create", "start"])
+async def test_a_start_that_containerd_dies_in_fails_only_if_nothing_ran(shim: Node, step: str, when: str) -> None:
+    """Otherwise a Job would do its work twice."""
+    runc, mark = shim.folder / "other-runc", shim.folder / f"{when}-{step}"
+    usual = runc.read_text()
+    pod = shim.pod_config()
+    sandbox = await shim.sandbox(pod, "other")
+    runc.write_text(SLOW_STEP.format(when=when, step=step, mark=mark))
+    starting = asyncio.create_task(shim.run(sandbox, pod, shim.container_config(["sh", "-c", "echo once; sleep 2"])))
+    await until(mark.exists, bool)
+    assert shim.containerd is not None
+    shim.containerd.kill()
+    await asyncio.to_thread(shim.containerd.wait)
+    shim.start_containerd()
+    if step == "create":
+        with pytest.raises(RpcError, match="which has not run"):
+            await starting
+        assert not shim.log(pod)
+    else:
+        status = await shim.exited(await starting)
+        assert (status.exit_code, status.reason, shim.log(pod).count("once")) == (0, "Completed", 1)
+    await shim.remove(sandbox)
+    runc.write_text(usual)
+    await until(lambda: os.listdir(shim.tasks), lambda found: not found)
+
+
+async def test_a_start_waits_for_a_containerd_that_is_away(shim: Node) -> None:
+    """Otherwise a pod that is never restarted would fail."""
+    pod = shim.pod_config()
+    sandbox = await shim.sandbox(pod)
+    container = await shim.create(sandbox, pod, shim.container_config(["true"]))
+    assert shim.containerd is not None
+    shim.containerd.kill()
+    await asyncio.to_thread(shim.containerd.wait)
+    starting = asyncio.create_task(shim.runtime("StartContainer", cri.ContainerId(container_id=container)))
+    await asyncio.sleep(0.3)
+    shim.start_containerd()
+    await starting
+    assert (await shim.exited(container)).reason == "Completed"
+    await shim.remove(sandbox)
+
+
+def parent_of(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/stat").read_text().split()[3])
+
+
+async def test_a_containerd_shim_that_is_slow_to_answer_ends_no_pod_and_hides_no_end(shim: Node) -> None:
+    """After two seconds containerd calls the states of its tasks unknown."""
+    pod = shim.pod_config(pid=cri.POD)  # so it has a pause container
+    sandbox = await shim.sandbox(pod)
+    container = await shim.run(sandbox, pod, shim.container_config(["sleep", "1000"]))
+    pids = [int((shim.tasks / name / "init.pid").read_text()) for name in (container, sandbox)]
+    parents = set(map(parent_of, pids))
+    await asyncio.to_thread(shim.kill_shim)
+    os.kill(pids[0], signal.SIGKILL)
+    await until(lambda: shim.has_ended(container), bool)
+    try:
+        for parent in parents:
+            os.kill(parent, signal.SIGSTOP)
+        shim.start_shim()
+        await shim.ready()
+    finally:
+        for parent in parents:
+            os.kill(parent, signal.SIGCONT)
+    listed = (await shim.runtime("ListPodSandbox", cri.ListPodSandboxRequest())).items
+    assert [item.state for item in listed if item.id == sandbox] == [cri.SANDBOX_READY]
+    assert (await shim.exited(container)).exit_code == 137
     await shim.remove(sandbox)

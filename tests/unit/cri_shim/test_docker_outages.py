@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -20,19 +21,20 @@ from cri_shim.records import ContainerRecord
 from cri_shim.settings import ShimSettings
 from tests.waiting import until
 
-TIME = "2026-01-02T03:04:05Z"
+TIME, NEVER = "2026-01-02T03:04:05Z", "0001-01-01T00:00:00Z"
 
 
 class Engine:
     """A Docker with one silent container. It goes away while it starts it, and the container goes on."""
 
-    def __init__(self) -> None:
+    def __init__(self, started: str = TIME) -> None:
         self.is_away = False
-        self.state = dict(Running=False, StartedAt=TIME, FinishedAt=TIME, Pid=7, ExitCode=4, OOMKilled=False)
+        self.state = dict(Running=False, StartedAt=started, FinishedAt=TIME, Pid=7, ExitCode=4, OOMKilled=False)
 
     async def call(self, _method: str, path: str, *_: object) -> dict[str, Any]:
         if path.endswith("/start"):
             self.state["Running"] = self.is_away = True
+            self.state["StartedAt"] = TIME
         if self.is_away:
             raise RpcError(Code.UNAVAILABLE, "Docker does not answer")
         if path.endswith("/kill"):
@@ -53,9 +55,23 @@ async def shim_with(record: ContainerRecord, docker: Any, folder: Path) -> tuple
     return Containers(core, backend, docker), DockerEvents(core, docker, records, backend)
 
 
-async def test_a_process_whose_start_broke_off_is_ended_when_docker_is_back(tmp_path: Path) -> None:
+async def test_a_start_that_broke_off_counts_when_docker_is_back(tmp_path: Path) -> None:
+    """If it failed, a Job would do its work again: the process may have run in the meantime."""
+    record, docker = ContainerRecord(id="c", sandbox_id="s", config=b""), Engine(started=NEVER)
+    containers, _ = await shim_with(record, docker, tmp_path)
+    starting = asyncio.create_task(containers.start("c"))
+    await until(lambda: docker.is_away)
+    docker.is_away = docker.state["Running"] = False
+    await starting
+    assert (record.reason, bool(record.started_at), docker.state["Running"]) == ("", True, False)
+
+
+async def test_a_process_whose_start_was_given_up_is_ended_when_docker_is_back(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The kubelet was told that the start has failed: it starts another one, and would never stop this one."""
-    record, docker = ContainerRecord(id="c", sandbox_id="s", config=b""), Engine()
+    monkeypatch.setattr("cri_shim.docker.containers.RESTART_SECONDS", 0.0)
+    record, docker = ContainerRecord(id="c", sandbox_id="s", config=b""), Engine(started=NEVER)
     containers, events = await shim_with(record, docker, tmp_path)
     with pytest.raises(RpcError):
         await containers.start("c")

@@ -29,7 +29,7 @@ from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.events import DockerEvents
 from cri_shim.oci.oci_resources import HostTraits
-from cri_shim.records import ContainerRecord
+from cri_shim.records import ContainerRecord, SandboxRecord
 from cri_shim.settings import ShimSettings
 from cri_shim.stats import Stats
 from cri_shim.stdio.container_io import ContainerIO
@@ -43,6 +43,9 @@ class Forgetful:
 
     async def tasks(self) -> dict[str, Any]:
         return {}
+
+    async def task(self, identity: str) -> Any:
+        return (await self.tasks()).get(identity)
 
     async def delete_task(self, identity: str) -> None: ...
     async def save(self, record: object) -> None: ...
@@ -125,6 +128,20 @@ async def test_a_container_that_starts_while_others_are_looked_at_goes_on(listed
     for _ in range(5):
         await asyncio.sleep(0)
     assert (new.state, containerd.kill.called) == (cri.CONTAINER_RUNNING, False)
+
+
+async def test_a_pod_that_starts_while_others_are_looked_at_goes_on() -> None:
+    events = events_of(ContainerRecord(id="old", sandbox_id="s", config=b""), ManualClock())
+    store = events._core.store
+
+    async def listed_too_early() -> dict[str, pb.Process]:
+        store.sandboxes["new"] = SandboxRecord(id="new", config=b"", pid=7)
+        store.live_sandboxes.add("new")
+        return {}
+
+    cast(Any, events)._containerd.tasks = listed_too_early
+    await events.reconcile()
+    assert store.live_sandboxes == {"new"}
 
 
 async def test_a_process_whose_start_broke_off_with_containerd_is_ended_when_that_is_back() -> None:

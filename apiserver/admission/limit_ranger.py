@@ -129,5 +129,5 @@ def _out_of_ratio(kind: str, name: str, bound: Quantity, requests: Amounts, limi
         yield f"{text}, but no request is specified or request is 0"
     elif not limit:
         yield f"{text}, but no limit is specified or limit is 0"
-    elif float(limit) / float(request) > float(bound):
+    elif limit.milli_value() * 1000 > request.milli_value() * bound.milli_value():  # as floats, 2.1 / 0.7 is over 3
         yield f"{text}, but provided ratio is {float(limit) / float(request):f}"

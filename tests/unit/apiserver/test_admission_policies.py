@@ -219,6 +219,14 @@ class TestLimitRanger:
         error = await refused(chain, request("pods", pod(containers=[{"name": "c", "resources": resources}])))
         assert error.message == f'pods "p" is forbidden: {text}'
 
+    @pytest.mark.parametrize(("ratio", "wanted", "most"), [("3", "700m", "2100m"), ("1.5", "350m", "525m")])
+    async def test_a_ratio_may_be_used_in_full(
+        self, objects: MemoryObjects, chain: Chain, ratio: str, wanted: str, most: str
+    ) -> None:
+        self.limits(objects, maxLimitRequestRatio={"cpu": ratio})
+        resources = {"requests": {"cpu": wanted}, "limits": {"cpu": most}}
+        await admit(chain, request("pods", pod(containers=[{"name": "c", "resources": resources}])))
+
     async def test_of_whole_pods_and_claims(self, objects: MemoryObjects, chain: Chain) -> None:
         objects.put("limitranges", "l", "web", spec={"limits": [{"type": "Pod", "max": {"cpu": "1"}}]})
         two = [{"name": n, "resources": {"limits": {"cpu": "600m"}}} for n in ("c", "d")]

@@ -14,7 +14,7 @@ from weakref import WeakValueDictionary
 from msgspec import to_builtins
 
 from apimachinery import Obj
-from apimachinery.errors import StatusError
+from apimachinery.errors import StatusError, tolerate
 from apiserver.admission.chain import CORE, Parts, Plugin, refuse
 from apiserver.ports import AdmissionRequest, Operation
 from kinds.core import quota
@@ -24,7 +24,7 @@ from serving.config_file import Strict, decode
 
 QUOTAS, PODS = require("v1", "resourcequotas"), require("v1", "pods")
 DEVICE_CLASSES = require("resource.k8s.io/v1", "deviceclasses")
-ON_UPDATE = frozenset({(CORE, "services"), (CORE, "persistentvolumeclaims"), (CORE, "pods")})
+ON_UPDATE = frozenset({(CORE, "services"), quota.CLAIMS})
 
 
 class LimitedScope(Strict, frozen=True):
@@ -108,7 +108,8 @@ class ResourceQuota(Plugin):
 
         metadata = stored["metadata"]
         async with self._turns.setdefault(metadata["namespace"], asyncio.Lock()):
-            await self._objects.update_raw(QUOTAS, metadata["namespace"], metadata["name"], change)
+            with tolerate(404):  # deleted meanwhile, so it limits nothing
+                await self._objects.update_raw(QUOTAS, metadata["namespace"], metadata["name"], change)
 
 
 class Charge:

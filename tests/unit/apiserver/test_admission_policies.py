@@ -456,6 +456,21 @@ class TestResourceQuota:
         await refused(chain, request("services", service(3), old=service(2), operation=Operation.UPDATE))
         await admit(chain, request("services", service(3, "ClusterIP"), old=service(2), operation=Operation.UPDATE))
 
+    async def test_a_quota_that_is_deleted_while_a_request_waits_for_it_refuses_nothing(
+        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        for name in ("gone", "q"):
+            self.quota(objects, {"pods": "1"}, name=name)
+        update = objects.update_raw
+
+        async def late(*arguments: Any) -> Obj:
+            await objects.delete(info("resourcequotas"), "web", "gone")
+            return await update(*arguments)
+
+        monkeypatch.setattr(objects, "update_raw", late)
+        await admit(chain, request("pods", pod()))
+        assert self.used(objects) == {"pods": "1"}
+
     async def test_a_dry_run_takes_nothing(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"pods": "1"})
         asked = request("pods", pod())

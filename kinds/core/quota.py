@@ -153,16 +153,12 @@ def _of_claim(claim: Obj) -> Amounts:
     used: Amounts = {"persistentvolumeclaims": ONE}
     annotations = (claim.get("metadata") or {}).get("annotations") or {}
     storage_class = annotations.get("volume.beta.kubernetes.io/storage-class") or spec.get("storageClassName") or ""
-    storage = amounts((spec.get("resources") or {}).get("requests")).get("storage")
-    allocated = amounts((claim.get("status") or {}).get("allocatedResources")).get("storage")
-    if allocated is not None and (storage is None or allocated > storage):
-        storage = allocated
+    sizes = amounts((spec.get("resources") or {}).get("requests"))
+    resources.larger(sizes, amounts((claim.get("status") or {}).get("allocatedResources")))
+    size = sizes.get("storage", ZERO)
+    used["requests.storage"] = storage = Quantity.of(size.value(), size.format)  # whole bytes, which 1.1Gi is not
     if storage_class:
-        used[storage_class + _CLASS_CLAIMS] = ONE
-    if storage is not None:
-        used["requests.storage"] = storage
-        if storage_class:
-            used[storage_class + _CLASS_STORAGE] = storage
+        used |= {storage_class + _CLASS_CLAIMS: ONE, storage_class + _CLASS_STORAGE: storage}
     return used
 
 

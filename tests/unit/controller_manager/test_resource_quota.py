@@ -73,6 +73,11 @@ def test_claims_by_class() -> None:
     assert counted(hard, "persistentvolumeclaims", claim) == dict.fromkeys(hard, "2Gi")
 
 
+def test_a_claim_counts_with_whole_bytes() -> None:
+    claim = {"metadata": {}, "spec": {"resources": {"requests": {"storage": "1181116006400m"}}}}  # 1.1Gi
+    assert counted({"requests.storage": "9Gi"}, "persistentvolumeclaims", claim) == {"requests.storage": "1181116007"}
+
+
 def test_devices_by_class() -> None:
     two = {"deviceClassName": "gpus", "count": 2}
     every = {"deviceClassName": "nics", "allocationMode": "All"}

@@ -108,10 +108,11 @@ def _ipam(parts: Parts) -> Controller | None:
     single, four, six = (values[f"node-cidr-mask-size{end}"] for end in ("", "-ipv4", "-ipv6"))
     if single and "," in values["cluster-cidr"]:
         fail(PROGRAM, "--node-cidr-mask-size: with two ranges, use --node-cidr-mask-size-ipv4 and -ipv6")
+    masks = {4: single or four, 6: single or six}
     try:
-        return NodeIpamController(parts.informers, values["cluster-cidr"], {4: single or four, 6: single or six})
+        return NodeIpamController(parts.informers, values["cluster-cidr"], masks, values["service-cluster-ip-range"])
     except ValueError as error:
-        fail(PROGRAM, f"--cluster-cidr: {error}")
+        fail(PROGRAM, f"--cluster-cidr or --service-cluster-ip-range: {error}")
 
 
 def _lifecycle(parts: Parts) -> Controller:

@@ -1,17 +1,16 @@
-"""Assigns each node podCIDRs, the lowest part of each range of --cluster-cidr that no node has (upstream's
-pkg/controller/nodeipam)."""
+"""Assigns each node podCIDRs, the lowest part of each range of --cluster-cidr that neither a node nor Services have
+(upstream's pkg/controller/nodeipam)."""
 
 import ipaddress
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 
 from controller_manager.views import Node
+from kinds.networking.service_ranges import Network
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Event, Patch, Plan
 from kubeclient.rest import STRATEGIC
 from kubeclient.runner import Controller
-
-Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
 
 class NodeIpamController(Controller):
@@ -19,8 +18,8 @@ class NodeIpamController(Controller):
 
     name = "nodeipam"
 
-    def __init__(self, informers: Informers, cluster_cidr: str, masks: Mapping[int, int]) -> None:
-        """`cluster_cidr`: one range, or one of each IP family. `masks`: by version. Raises ValueError."""
+    def __init__(self, informers: Informers, cluster_cidr: str, masks: Mapping[int, int], services: str = "") -> None:
+        """`cluster_cidr`, `services`: one range, or one of each IP family. `masks`: by version. Raises ValueError."""
         self._networks = [ipaddress.ip_network(cidr.strip()) for cidr in cluster_cidr.split(",")]
         if len({network.version for network in self._networks}) != len(self._networks):
             raise ValueError(f"{cluster_cidr} has more than one range of an IP family")
@@ -28,6 +27,7 @@ class NodeIpamController(Controller):
             if not network.prefixlen <= masks[network.version] <= network.max_prefixlen:
                 raise ValueError(f"{network} cannot be cut into parts of /{masks[network.version]}")
         self._masks = masks
+        self._of_services = [_ends(cidr) for cidr in services.replace(",", " ").split()]
         self.followed = self._nodes = informers.of("/api/v1/nodes", Node)
         self._promised: dict[str, list[str]] = {}  # ranges by node, until the watch shows them
 
@@ -40,7 +40,7 @@ class NodeIpamController(Controller):
         if cidrs is None:
             others = [one.spec.podCIDRs or [one.spec.podCIDR] for one in self._nodes.values()]
             known = {cidr for cidrs in (*others, *self._promised.values()) for cidr in cidrs if cidr}
-            taken = sorted(map(_ends, known))
+            taken = sorted([*map(_ends, known), *self._of_services])
             cidrs = [cidr for one in self._networks for cidr in self._free(one, taken)]
         if len(cidrs) < len(self._networks):
             reference = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": key}

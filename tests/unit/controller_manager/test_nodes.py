@@ -4,6 +4,8 @@ from typing import Any
 
 import pytest
 
+from controller_manager import options
+from controller_manager.catalog import ENTRIES, Parts
 from controller_manager.node.eviction import TaintEvictionController
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.node.lifecycle import NodeLifecycleController
@@ -67,6 +69,17 @@ def test_ranges_do_not_overlap_with_those_from_before_a_change_of_their_size() -
     ):
         caches.put(NODES, node(name, podCIDR=cidr))
     assert patches(controller.reconcile("new", NOW))[0].body["spec"]["podCIDR"] == "10.244.2.0/25"
+
+
+def test_nodes_get_no_addresses_of_services() -> None:
+    caches = Caches()
+    flags = ["--allocate-node-cidrs", "--cluster-cidr=10.0.0.0/16,fd00::/56"]
+    values = options.flags().parse_or_raise([*flags, "--service-cluster-ip-range=10.0.0.0/22,fd00::/108"])
+    parts = Parts(values, caches.api.client(), caches.informers, caches.clock, None)  # type: ignore[arg-type]
+    controller = ENTRIES["node-ipam-controller"].build(parts)
+    assert isinstance(controller, NodeIpamController)
+    caches.put(NODES, node("a"))
+    assert patches(controller.reconcile("a", NOW))[0].body["spec"]["podCIDRs"] == ["10.0.4.0/24", "fd00:0:0:1::/64"]
 
 
 def test_a_range_is_free_again_when_its_node_is_gone() -> None:

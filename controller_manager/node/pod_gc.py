@@ -40,6 +40,8 @@ class PodGcController(Controller):
 
         def on_pod(old: Pod | None, new: Pod | None) -> None:
             if new is None:
+                if old is not None and old.spec.nodeName in self._missing_since:
+                    enqueue(old.spec.nodeName)  # the node is forgotten with its last pod
                 return
             if (name := new.spec.nodeName) and ((node := self._nodes.get(name)) is None or _is_out_of_service(node)):
                 enqueue(name)
@@ -61,7 +63,7 @@ class PodGcController(Controller):
     async def prepare(self, key: str) -> None:
         """The watch of nodes may have been silent for longer than that of pods: the apiserver must say it, too."""
         if key in self._missing_since and await self._client.find(f"/api/v1/nodes/{key}") is not None:
-            del self._missing_since[key]
+            self._missing_since.pop(key, None)  # the watch may have shown the node meanwhile
 
     def reconcile(self, key: str, now: float) -> Plan:
         if not key:

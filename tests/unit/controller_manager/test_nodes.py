@@ -383,6 +383,36 @@ async def test_pods_stay_if_only_the_watch_of_nodes_does_not_show_their_node() -
     assert deletes(controller.reconcile("n1", NOW + 2 * QUARANTINE_SECONDS)) == ["web"]
 
 
+async def test_a_node_may_return_while_the_apiserver_is_asked_for_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    caches = Caches()
+    client = caches.api.client()
+    controller = PodGcController(caches.informers, client)
+    controller.watch(lambda key: None)
+    caches.put(PODS, pod("web", node="n1"))
+    controller.reconcile("n1", NOW)
+
+    async def find(path: str) -> Any:
+        return caches.put(NODES, node("n1"))
+
+    monkeypatch.setattr(client, "find", find)
+    await controller.prepare("n1")
+    assert controller.reconcile("n1", NOW + QUARANTINE_SECONDS).is_empty
+
+
+def test_a_later_pod_for_a_node_that_is_gone_has_its_forty_seconds_too() -> None:
+    caches, asked = Caches(), list[str]()
+    controller = PodGcController(caches.informers, caches.api.client())
+    controller.watch(asked.append)
+    first = caches.put(PODS, pod("web", node="n1"))
+    controller.reconcile("n1", NOW)
+    asked.clear()
+    caches.drop(PODS, first)
+    for key in asked:
+        controller.reconcile(key, NOW + QUARANTINE_SECONDS)
+    caches.put(PODS, pod("later", node="n1"))
+    assert controller.reconcile("n1", NOW + 100_000).requeue_after == QUARANTINE_SECONDS
+
+
 def test_a_pod_whose_deletion_is_refused_keeps_no_other() -> None:
     world = World()
     world.controller = PodGcController(world.caches.informers, world.caches.api.client())

@@ -88,6 +88,8 @@ class Upkeep:
             try:
                 if not self._is_in_order(key):
                     await (self._service(*key) if key[0] else self._address(key[1]))
+                    if key[0]:  # what is wrong with it may end without a change of it: another Service goes
+                        self._queue.add_after(key, _MAX_DELAY)
                 self._queue.forget(key)
             except StatusError as error:
                 log.info("the addresses of %s: %s; trying again", "/".join(filter(None, key)), error)

@@ -121,6 +121,22 @@ async def test_of_two_services_with_one_address_the_second_is_told() -> None:
         assert event["involvedObject"]["name"] == "db"
 
 
+async def test_the_second_of_them_has_the_address_when_the_first_is_gone(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Otherwise it would be given to a third one."""
+    monkeypatch.setattr(Upkeep, "mend_ports", lambda self: asyncio.sleep(0))
+    clock = ManualClock(START)
+    objects = MemoryObjects(clock)
+    put_service(objects, "web", IP)
+    put_service(objects, "db", IP)
+    put_address(objects)
+    async with running(objects, clock):
+        await objects.delete(info("services"), "n", "web")
+        await objects.delete(ADDRESSES, "", IP)
+        await after(clock, 1)
+        await after(clock, 180)
+        assert owners(objects) == {IP: "db"}
+
+
 async def test_a_service_outside_of_all_ranges_is_told_and_counted() -> None:
     clock = ManualClock(START)
     objects = MemoryObjects(clock)

@@ -7,8 +7,9 @@ import asyncio
 import logging
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Any
+
+import orjson
 
 from apimachinery import Obj, errors, selectors
 from apimachinery.errors import StatusError, tolerate
@@ -241,10 +242,13 @@ class Aggregator:
     async def gather(self) -> None:
         """Updates all aggregated roles."""
         roles = self._objects.list(self._roles)
-        aggregated = {role["metadata"]["name"]: role for role in roles if role.get("aggregationRule")}
-        for name, rules in self._troubles.each(aggregated, partial(gathered, roles=roles)).items():
-            if rules != (aggregated[name].get("rules") or []):
+        for role in [one for one in roles if one.get("aggregationRule")]:
+            name, rules = role["metadata"]["name"], None
+            with self._troubles.of(name):
+                rules = gathered(role, roles)
+            if rules is not None and rules != (role.get("rules") or []):
                 await self._write(name, rules)
+            await asyncio.sleep(0)  # each looks at all roles, and requests must not wait for hundreds of them
 
     async def _write(self, name: str, rules: list[Obj]) -> None:
         def change(current: Obj) -> Obj | None:
@@ -257,19 +261,21 @@ class Aggregator:
             await self._objects.update(self._roles, "", name, change)
 
 
-def gathered(role: Obj, roles: Sequence[Obj], seen: set[str] | None = None) -> list[Obj]:
+def gathered(role: Obj, roles: Sequence[Obj]) -> list[Obj]:
     """The rules of all roles that `role` selects, for each selector sorted by the roles' names, without duplicates.
 
     Those of aggregated roles are gathered anew: roles that select each other would pass the stored ones round for ever.
     """
-    seen, rules = seen or {role["metadata"]["name"]}, list[Obj]()
-    for selector in map(selectors.from_label_selector, role["aggregationRule"].get("clusterRoleSelectors") or ()):
-        for other in sorted(roles, key=lambda one: str(one["metadata"]["name"])):
-            if other["metadata"]["name"] not in seen and selector.matches(other["metadata"].get("labels")):
-                seen.add(other["metadata"]["name"])
-                theirs = gathered(other, roles, seen) if other.get("aggregationRule") else other.get("rules") or ()
-                rules += [rule for rule in theirs if rule not in rules]
-    return rules
+    unseen = {one["metadata"]["name"]: one for one in roles if one["metadata"]["name"] != role["metadata"]["name"]}
+
+    def rules_of(one: Obj) -> Iterator[Obj]:
+        for selector in map(selectors.from_label_selector, one["aggregationRule"].get("clusterRoleSelectors") or ()):
+            for name in sorted(unseen):
+                if name in unseen and selector.matches(unseen[name]["metadata"].get("labels")):
+                    other = unseen.pop(name)
+                    yield from rules_of(other) if other.get("aggregationRule") else other.get("rules") or ()
+
+    return list({orjson.dumps(rule, option=orjson.OPT_SORT_KEYS): rule for rule in rules_of(role)}.values())
 
 
 def _matters(role: Obj) -> tuple[Any, ...]:

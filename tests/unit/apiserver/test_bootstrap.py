@@ -1,5 +1,6 @@
 """The objects of a new cluster, and the ones that a restart repairs."""
 
+import asyncio
 from pathlib import Path
 
 import pytest
@@ -189,3 +190,16 @@ async def test_roles_that_aggregate_each_other_come_to_rest_and_lose_what_is_tak
         await aggregator.gather()
         assert objects.writes == before
         assert [role["rules"] for role in objects.list(roles)] == [rules] * 4
+
+
+async def test_requests_are_served_while_many_roles_are_aggregated() -> None:
+    objects, aggregation = MemoryObjects(), {"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]}
+    for name in range(10):
+        labels = {"labels": {"a": "b"}}
+        objects.put("clusterroles", f"r{name}", group=RBAC, metadata=labels, aggregationRule=aggregation)
+    task, turns = asyncio.ensure_future(Aggregator(objects, objects.clock).gather()), 0
+    while not task.done():
+        turns += 1
+        await asyncio.sleep(0)
+    await task
+    assert turns >= 10

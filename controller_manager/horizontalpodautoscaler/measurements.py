@@ -1,8 +1,7 @@
 """The result of each metric of an autoscaler: its number of replicas and entry for the status, or why there is none."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
 import msgspec
 
@@ -110,9 +109,13 @@ async def _of_pods(source: Source, at: Situation, sources: Sources) -> ReplicaPr
 
 async def _of_object(source: Source, at: Situation, sources: Sources) -> ReplicaProposal:
     name, is_average = source.metric.name, source.target.type == "AverageValue"
+    goal = {"Value": source.target.value, "AverageValue": source.target.averageValue}.get(source.target.type)
+    if goal is None:
+        problem = "invalid object metric source: neither a value target nor an average value target was set"
+        raise Failed("FailedGetObjectMetric", problem, f"failed to get object metric value: {problem}")
     try:
         value = await sources.object(at.namespace, source.describedObject, source.metric)
-        wanted, current = _of_one_value(value, source, at)
+        wanted, current = _of_one_value(value, milli(goal), is_average, at)
     except Unknown as error:
         middle = f"failed to get {name} object metric: " if is_average else ""
         sentence = f"failed to get object metric value: {middle}{error}"
@@ -127,7 +130,8 @@ async def _of_external(source: Source, at: Situation, sources: Sources) -> Repli
     name, is_average = source.metric.name, source.target.averageValue is not None
     try:
         value = await sources.external(at.namespace, source.metric)
-        wanted, current = _of_one_value(value, source, at)
+        goal = milli(source.target.averageValue or source.target.value or 0)
+        wanted, current = _of_one_value(value, goal, is_average, at)
     except Unknown as error:
         middle = f"{name} external metric" if is_average else f"external metric {name}"
         sentence = f"failed to get {name} external metric value: failed to get {middle}: {error}"
@@ -137,13 +141,11 @@ async def _of_external(source: Source, at: Situation, sources: Sources) -> Repli
     return ReplicaProposal(wanted, text, {"type": "External", "external": status})
 
 
-def _of_one_value(value: int, source: Source, at: Situation) -> tuple[int, Mapping[str, Any]]:
-    target = source.target
-    if target.averageValue is not None:
-        wanted, use = replicas.by_share(value, milli(target.averageValue), at.present, at.tolerance)
+def _of_one_value(value: int, goal: int, is_average: bool, at: Situation) -> tuple[int, Obj]:
+    if is_average:
+        wanted, use = replicas.by_share(value, goal, at.present, at.tolerance)
         return wanted, {"averageValue": _amount(use.average)}
-    wanted = replicas.by_value(value, milli(target.value or 0), at.pods, at.wanted, at.tolerance)
-    return wanted, {"value": _amount(value)}
+    return replicas.by_value(value, goal, at.pods, at.wanted, at.tolerance), {"value": _amount(value)}
 
 
 def _named(metric: MetricName) -> Obj:

@@ -165,6 +165,29 @@ async def test_the_kind_of_the_target_may_be_written_in_lower_case() -> None:
     assert cluster.events["up"] == FACTS["up"]["events"]
 
 
+UNSET = "invalid object metric source: neither a value target nor an average value target was set"
+
+
+@pytest.mark.parametrize(
+    ("target", "replicas"),
+    [
+        ({"type": "Value", "value": "25", "averageValue": "5"}, 2),
+        ({"type": "AverageValue", "value": "25", "averageValue": "7"}, 4),
+        ({"type": "Value", "averageValue": "5"}, None),
+        ({"type": "AverageValue", "value": "5"}, None),
+    ],
+)
+async def test_the_type_of_an_objects_target_says_which_amount_counts(target: Any, replicas: int | None) -> None:
+    cluster, name = Cluster(), "object-value"
+    case = dataclasses.replace(CASES[name], metrics=[named("Object", "hits", **target)])
+    *_, (_, deployment), _ = made = objects(name, case, NOW)
+    for path, obj in made:
+        cluster.put(path, obj)
+    await cluster.controller.sync(f"{NAMESPACE}/{name}", NOW)
+    assert deployment["spec"]["replicas"] == (replicas or 2)
+    assert (f"Warning FailedGetObjectMetric: {UNSET}" in cluster.events[name]) is (replicas is None)
+
+
 async def test_a_target_is_found_again_when_its_kind_has_another_version(monkeypatch: pytest.MonkeyPatch) -> None:
     """As after the upgrade of an operator."""
     cluster = Cluster()

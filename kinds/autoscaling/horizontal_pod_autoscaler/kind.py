@@ -101,8 +101,9 @@ def _metric_cell(wanted: Obj, known: Obj) -> str:
         shown = "<unknown>" if percent is None else f"{percent}%"
         return f"{name}{shown}/{'<auto>' if goal is None else f'{goal}%'}"
     field = "averageValue" if averages or kind == "Pods" else "value"
-    shown = "<unknown>" if seen is None else quantity(current.get(field))
-    return f"{name}{shown}/{quantity(target.get(field))}" + " (avg)" * (averages and kind in {"Object", "External"})
+    is_share = averages and kind in {"Object", "External"}
+    shown = quantity(current[field]) if field in current else "<unknown>" if seen is None or is_share else "<nil>"
+    return f"{name}{shown}/{quantity(target.get(field))}" + " (avg)" * is_share
 
 
 SCALE = Kind(

@@ -359,6 +359,17 @@ def test_rows(resource: str, obj: dict[str, Any], cells: list[Any]) -> None:
     assert table.row(info, {**obj, "metadata": meta}, NOW) == cells
 
 
+@pytest.mark.parametrize(
+    ("wanted", "measured", "cell"),
+    [("averageValue", "value", "<unknown>/5 (avg)"), ("value", "averageValue", "<nil>/5")],
+)
+def test_what_an_autoscaler_has_not_measured_is_not_shown_as_zero(wanted: str, measured: str, cell: str) -> None:
+    spec = {"metrics": [{"type": "External", "external": {"target": {wanted: "5"}}}]}
+    status = {"currentMetrics": [{"type": "External", "external": {"current": {measured: "9"}}}]}
+    obj = {"metadata": {"name": "x"}, "spec": spec, "status": status}
+    assert table.row(require("autoscaling/v2", "horizontalpodautoscalers"), obj, NOW)[2] == cell
+
+
 def test_every_kind_fills_its_columns() -> None:
     quirk = {"IPAddress"}  # upstream's row has more cells than there are columns
     wrong = [

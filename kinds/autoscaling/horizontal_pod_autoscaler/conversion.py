@@ -5,11 +5,13 @@ losses.
 """
 
 from collections.abc import Callable, Iterator
-from typing import Any
+from typing import Any, cast
 
 import orjson
 
 from apimachinery import Obj
+from apimachinery.schema import ObjectNode, types
+from apimachinery.schema.nodes import Findings, Mismatch
 from kinds.parts.fields import take
 
 _PREFIX = "autoscaling.alpha.kubernetes.io/"
@@ -91,21 +93,18 @@ def to_v2(obj: Obj) -> Obj:
     notes = (obj.get("metadata") or {}).get("annotations") or {}
     target = spec.pop("targetCPUUtilizationPercentage", None)
     metrics = [cpu_metric(target)] if target is not None else []
-    others = _noted(notes, METRICS, list)
-    if others is not None:
-        metrics = [*(_each(one, _new, "target") for one in others), *metrics]
-    spec["metrics"] = metrics or [cpu_metric(DEFAULT_CPU)]
-    behavior = _noted(notes, _BEHAVIOR, dict)
-    if behavior:
-        spec["behavior"] = _spelled(behavior, str.lower)
+    others = _noted(notes, METRICS, "Spec.metrics", lambda listed: [_each(one, _new, "target") for one in listed])
+    spec["metrics"] = [*(others or ()), *metrics] or [cpu_metric(DEFAULT_CPU)]
+    if behavior := behavior_in(notes):
+        spec["behavior"] = behavior
     utilization = status.pop("currentCPUUtilizationPercentage", None)
     if utilization is not None:
         resource = {"name": "cpu", "current": {"averageUtilization": utilization}}
         status["currentMetrics"] = [{"type": "Resource", "resource": resource}]
-    current = _noted(notes, _CURRENT, list)
+    current = _noted(notes, _CURRENT, "Status.currentMetrics", lambda seen: [_each(m, _new, "current") for m in seen])
     if current is not None:
-        status["currentMetrics"] = [_each(one, _new, "current") for one in current]
-    conditions = _noted(notes, _CONDITIONS, list)
+        status["currentMetrics"] = current
+    conditions = _noted(notes, _CONDITIONS, "Status.conditions", list)
     if conditions is not None:
         status["conditions"] = conditions
     return _assembled(obj, spec, status, {})
@@ -125,17 +124,24 @@ def _assembled(obj: Obj, spec: Obj, status: Obj, notes: dict[str, str]) -> Obj:
     return result | {"metadata": metadata}
 
 
-def _noted(notes: Obj, key: str, shape: type) -> Any:
-    """The value of an annotation; an invalid one, which users can write, counts as absent."""
+def _noted(notes: Obj, key: str, field: str, renamed: Callable[[Any], Any]) -> Any:
+    """An annotation, decoded as this field of v2; an invalid one, which users can write, counts as absent."""
+    part, name = field.split(".")
+    owner = cast(ObjectNode, types().by_name[f"io.k8s.api.autoscaling.v2.HorizontalPodAutoscaler{part}"])
     try:
-        value = orjson.loads(notes[key])
-    except (KeyError, ValueError, TypeError):
+        return owner.fields[name].node.decode(
+            renamed(orjson.loads(notes[key])), None, Findings(partial=part == "Status")
+        )
+    except (KeyError, ValueError, TypeError, AttributeError, Mismatch):
         return None
-    if not isinstance(value, shape):
-        return None
-    if isinstance(value, list) and not all(isinstance(one, dict) for one in value):
-        return None
-    return value
+
+
+def behavior_in(notes: Obj) -> Obj:
+    return _noted(notes, _BEHAVIOR, "Spec.behavior", lambda value: _spelled(value, str.lower)) or {}
+
+
+def note_behavior(notes: Obj, behavior: Obj) -> None:
+    notes[_BEHAVIOR] = orjson.dumps(_spelled(behavior, str.upper)).decode()
 
 
 def cpu_metric(utilization: int) -> Obj:

@@ -5,6 +5,7 @@ from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, required
 from apimachinery.kind import Kind, Rules
 from kinds.autoscaling.horizontal_pod_autoscaler import conversion
 from kinds.parts.cells import AGE, NAME, NONE, Cells, parts, quantity
+from kinds.parts.field_rules import NEW, TypeRules
 
 
 def horizontal_pod_autoscaler_v1(obj: Obj) -> None:
@@ -12,24 +13,29 @@ def horizontal_pod_autoscaler_v1(obj: Obj) -> None:
     annotations = (obj.get("metadata") or {}).get("annotations") or {}
     if spec.get("targetCPUUtilizationPercentage") is None and conversion.METRICS not in annotations:
         spec["targetCPUUtilizationPercentage"] = conversion.DEFAULT_CPU
+    given = conversion.behavior_in(annotations)
+    # Here a rule without policies is refused, not completed.
+    if given and all(rules.get("policies") for rules in given.values()) and _completed(given) != given:
+        conversion.note_behavior(annotations, _completed(given))
 
 
 def horizontal_pod_autoscaler(obj: Obj) -> None:
     spec = obj["spec"]
     if not spec.get("metrics"):
         spec["metrics"] = [conversion.cpu_metric(conversion.DEFAULT_CPU)]
-    behavior = spec.get("behavior")
-    if behavior is not None:
-        percent = {"type": "Percent", "value": 100, "periodSeconds": 15}
-        up = {
-            "stabilizationWindowSeconds": 0,
-            "selectPolicy": "Max",
-            "policies": [{"type": "Pods", "value": 4, "periodSeconds": 15}, dict(percent)],
-        }
-        down = {"selectPolicy": "Max", "policies": [percent]}
-        for field, rules in (("scaleUp", up), ("scaleDown", down)):
-            given = {name: value for name, value in (behavior.get(field) or {}).items() if value is not None}
-            behavior[field] = {**rules, **given}
+    if spec.get("behavior") is not None:
+        spec["behavior"] = _completed(spec["behavior"])
+
+
+def _completed(behavior: Obj) -> Obj:
+    percent = {"type": "Percent", "value": 100, "periodSeconds": 15}
+    pods = {"type": "Pods", "value": 4, "periodSeconds": 15}
+    up = {"stabilizationWindowSeconds": 0, "selectPolicy": "Max", "policies": [pods, dict(percent)]}
+    down = {"selectPolicy": "Max", "policies": [percent]}
+    return behavior | {
+        field: rules | {name: value for name, value in (behavior.get(field) or {}).items() if value is not None}
+        for field, rules in (("scaleUp", up), ("scaleDown", down))
+    }
 
 
 #: metric type -> the field that describes it
@@ -47,6 +53,10 @@ def _metric(metric: Obj, path: Path) -> Errors:
         yield from [forbidden(path.child(field), detail) for field in given if field != expected]
 
 
+_PARTS = {"MetricSpec": _metric}
+_SPEC_RULES = TypeRules("autoscaling.v2.HorizontalPodAutoscalerSpec", _PARTS)
+
+
 def autoscaler(obj: Obj) -> Errors:
     return autoscaler_update(obj, {})
 
@@ -58,10 +68,10 @@ def autoscaler_update(obj: Obj, old: Obj) -> Errors:
     if "/" not in (target.get("apiVersion") or "") and target.get("kind") != "ReplicationController" and not known:
         place = SPEC.child("scaleTargetRef", "apiVersion")
         yield invalid(place, target.get("apiVersion") or "", "apiVersion must specify API group")
-    percent = spec.get("targetCPUUtilizationPercentage")  # the only metric in version 1
-    if percent is not None and percent < 1:
-        place = SPEC.child("metrics").index(0).child("resource", "target", "averageUtilization")
-        yield invalid(place, percent, "must be greater than 0")
+    if not spec.keys() & {"metrics", "behavior"}:  # version 1, where both are judged as they will be stored
+        spec = conversion.to_v2(obj).get("spec") or {}
+        found = _SPEC_RULES(spec, SPEC, conversion.to_v2(old).get("spec", NEW))
+        yield from [one for one in found if one.path.startswith(("spec.metrics", "spec.behavior"))]
     kinds = {metric.get("type") for metric in spec.get("metrics") or ()}
     if spec.get("minReplicas") == 0 and not kinds & {"Object", "External"}:
         detail = "must specify at least one Object or External metric to support scaling to zero replicas"
@@ -122,7 +132,7 @@ HORIZONTAL_POD_AUTOSCALER = Kind(
     "autoscaling/v1 horizontalpodautoscalers HorizontalPodAutoscaler n all short=hpa cat=all "
     "status:status stored=autoscaling/v2",
     defaults=horizontal_pod_autoscaler,
-    rules=Rules(parts={"MetricSpec": _metric}, create=autoscaler, update=autoscaler_update, create_on_update=False),
+    rules=Rules(parts=_PARTS, create=autoscaler, update=autoscaler_update, create_on_update=False),
     columns=(
         NAME,
         "Reference|string||0|HorizontalPodAutoscalerSpec.scaleTargetRef",

@@ -25,6 +25,7 @@ RECENT = 600.0
 #: Conditions that mean trouble if they are true, and those that do if they are not. Others may be either.
 _BAD = re.compile("Pressure|Unavailable|Fail|Remaining|Degraded|Stalled|Conflicted")
 _GOOD = re.compile("Ready|Available|Able|Active|Established|Healthy|Synced|Accepted|Programmed|Progressing|Resolved")
+_SIDECARS = ".spec.initContainers[?(@.restartPolicy=='Always')]"
 #: Kinds, and the type and path of names without which their objects cannot work.
 _NEEDS = (
     ("Ingress", "ingressclasses", "[?(@.ingressClassName!='nginx')].ingressClassName"),
@@ -104,7 +105,8 @@ def unreached(service: Obj, pods: Sequence[Obj]) -> str:
         known = [(pod["metadata"].get("labels") or {}).get(key, "") for pod in pods]
         if value not in known:
             return f"no pod has the label {key}={value}, which the Service selects{near(value, known)}"
-    names = [port.get("name", "") for pod in pods for port in find(".spec.containers[*].ports[*]", pod)]
+    parts = (".spec.containers[*]", _SIDECARS)
+    names = [name for pod in pods for part in parts for name in find(f"{part}.ports[*].name", pod)]
     for port in service["spec"].get("ports") or ():
         if isinstance(wanted := port.get("targetPort"), str) and wanted not in names:
             return f"no container behind the Service has a port with the name {wanted}{near(wanted, names)}"

@@ -8,6 +8,7 @@ import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from apimachinery.jsonpath import find
 from kubeclient.catalog import UnknownResource
 from skiff.ctl import causes
 from skiff.ctl.describe.pieces import last_seen
@@ -72,7 +73,7 @@ class Search:
             return await self._tell(min(found, key=causes.rank, default=""), about, place)
         if about["node"]:
             return await self._pod(obj)
-        if status.get("phase") == "Bound" or status.get("completionTime"):
+        if status.get("phase") == "Bound" or status.get("completionTime") or spec.get("type") == "ExternalName":
             return None
         for type_, other in causes.needs(obj):
             there = await self._read(type_, place, other)
@@ -148,12 +149,12 @@ class Search:
             await self._tell(causes.unreached(service, pods) or words, about, place)
         # Played pods of other images listen only where a test says so.
         is_known = "solo://" not in str(chosen) or "skiff.local/" in str(chosen)
-        for port in service["spec"].get("ports") or () if is_known else ():
-            path = f"/api/v1/namespaces/{place}/services/{name}:{port['port']}/proxy/"
+        for port in find(".spec.ports[?(@.protocol=='TCP')].port", service) if is_known else ():
+            path = f"/api/v1/namespaces/{place}/services/{name}:{port}/proxy/"
             try:
                 async with asyncio.timeout(_PATIENCE):
                     await self._session.client.get_bytes(path)
-                self.seen.append(f"port {port['port']}, which answers")
+                self.seen.append(f"port {port}, which answers")
             except (StatusError, TimeoutError) as error:
                 await self._tell(str(error) if "dial tcp" in str(error) else "", about, place)
 

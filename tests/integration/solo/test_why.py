@@ -133,3 +133,29 @@ def test_without_a_name_it_looks_at_all_pods(cluster: Cluster, capsys: pytest.Ca
     cluster.settle()
     assert run(["why"]) == 0
     assert "The registry has no image skiff.local/tolbox" in capsys.readouterr().out
+
+
+def why(cluster: Cluster, capsys: pytest.CaptureFixture[str], *words: str) -> str:
+    cluster.settle()
+    capsys.readouterr()
+    assert run(["why", *words]) == 0
+    return capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    "manifests",
+    [
+        (PODS, SERVICE % ("web", ", targetPort: http, name: http}, {port: 53, protocol: UDP, name: dns")),
+        (
+            PODS.replace("ports:", "}], initContainers: [{name: side, image: side, restartPolicy: Always, ports:"),
+            SERVICE % ("web", ", targetPort: http"),
+        ),
+        (SERVICE.replace("ports:", "type: ExternalName, externalName: example.com, ports:") % ("web", ""),),
+    ],
+    ids=["udp", "port of a sidecar", "selector that has no effect"],
+)
+def test_unusual_services_that_work(
+    cluster: Cluster, capsys: pytest.CaptureFixture[str], manifests: tuple[str, ...]
+) -> None:
+    cluster.apply(*(f"{one}\n" for one in manifests))
+    assert why(cluster, capsys, "svc/web").startswith("No trouble found")

@@ -101,10 +101,8 @@ class Search:
         if kind == "Service" and spec.get("selector"):
             return await self._service(obj, children, about)
         wanted = spec.get("replicas", status.get("desiredNumberScheduled", 1))
-        if children and len(children) >= wanted and not spec.get("paused"):
-            return None
-        found = causes.complaints(obj)
-        if not found and not status.get("conditions"):
+        found = causes.complaints(obj)  # also with enough pods: they may all be of the old version
+        if not (found or status.get("conditions") or (children and len(children) >= wanted)):
             found = [f"{one['reason']}: {one['message']}" for one in await self._events(obj)]
         return await self._tell(min(found, key=causes.rank, default=""), about, place)
 

@@ -159,3 +159,12 @@ def test_unusual_services_that_work(
 ) -> None:
     cluster.apply(*(f"{one}\n" for one in manifests))
     assert why(cluster, capsys, "svc/web").startswith("No trouble found")
+
+
+def test_a_rollout_that_cannot_begin_while_the_old_pods_are_well(
+    cluster: Cluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    cluster.apply(PODS, QUOTA.replace("pods: 0", "pods: 1") + "\n")
+    cluster.settle()
+    cluster.apply(PODS.replace("toolbox", "toolbox:latest"))
+    assert why(cluster, capsys, "deploy/web").startswith("Quota none allows pods=1, pods=1 is taken")

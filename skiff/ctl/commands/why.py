@@ -43,7 +43,7 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
             well += [str(target), *search.seen]
         except Trouble as found:
             sentence, said = found.args
-            if session.flags.namespace:
+            if session.flags.namespace and target.namespace:
                 sentence = sentence.replace("skiffctl", f"skiffctl -n {target.namespace}")
             click.echo(sentence[0].upper() + sentence[1:] + (f"\n  {said}" if said else ""))
     if well:

@@ -168,3 +168,11 @@ def test_a_rollout_that_cannot_begin_while_the_old_pods_are_well(
     cluster.settle()
     cluster.apply(PODS.replace("toolbox", "toolbox:latest"))
     assert why(cluster, capsys, "deploy/web").startswith("Quota none allows pods=1, pods=1 is taken")
+
+
+def test_advice_about_a_node_works_although_a_namespace_was_named(
+    cluster: Cluster, capsys: pytest.CaptureFixture[str]
+) -> None:
+    (node,) = cluster.nodes(1)
+    assert run(["cordon", node]) == 0
+    assert run(why(cluster, capsys, "-n", "default", f"node/{node}").partition("skiffctl")[2].split()) == 0

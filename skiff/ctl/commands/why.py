@@ -66,7 +66,7 @@ class Search:
         """Returns if nothing is wrong with an object, nor with others that it needs. Raises Trouble."""
         kind, metadata, spec, status = obj["kind"], obj["metadata"], obj.get("spec") or {}, obj.get("status") or {}
         place, name = metadata.get("namespace", ""), f"{kind.lower()}/{metadata['name']}"
-        about = {"it": name, "owner": name, "node": spec.get("nodeName", "")}
+        about = {"it": name, "owner": name, "node": spec.get("nodeName", "") if kind == "Pod" else ""}
         if metadata.get("deletionTimestamp"):
             found = [f"finalizer {one}" for one in metadata.get("finalizers") or ()]
             found += [f"is deleted on {about['node']}"] if about["node"] else causes.complaints(obj)

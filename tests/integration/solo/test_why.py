@@ -176,3 +176,11 @@ def test_advice_about_a_node_works_although_a_namespace_was_named(
     (node,) = cluster.nodes(1)
     assert run(["cordon", node]) == 0
     assert run(why(cluster, capsys, "-n", "default", f"node/{node}").partition("skiffctl")[2].split()) == 0
+
+
+def test_not_all_that_names_a_node_is_a_pod(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    spec = {"attacher": "example.com", "nodeName": cluster.nodes(1)[0], "source": {"persistentVolumeName": "data"}}
+    cluster.apply(
+        {"apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttachment", "metadata": {"name": "a"}, "spec": spec}
+    )
+    assert why(cluster, capsys, "volumeattachment/a").startswith("No trouble found")

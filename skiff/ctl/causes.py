@@ -16,7 +16,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.jsonpath import find
 from apimachinery.quantity import ZERO, Quantity
 from kinds.podspec import resources
-from kinds.podspec.node_matching import Taint, Toleration, tolerates
+from kinds.podspec.node_matching import NodeSelectorTerm, Taint, Toleration, node_matches, tolerates
 
 _TABLE = Path(__file__).with_suffix(".txt").read_text().partition("\n\n")[2]
 _MEANINGS = re.findall(r"^(\S.*)\n((?:  .+\n)+)", _TABLE, re.MULTILINE)
@@ -171,12 +171,19 @@ def nodes_with(image: str, nodes: Sequence[Obj]) -> str:
 
 def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], pods: Sequence[Obj]) -> str:
     """Why no node takes a pod, by all nodes and pods; the scheduler's own words if these do not explain it."""
-    for key, value in (pod["spec"].get("nodeSelector") or {}).items():
+    selector = pod["spec"].get("nodeSelector") or {}
+    for key, value in selector.items():
         known = [(node["metadata"].get("labels") or {}).get(key, "") for node in nodes]
         if value not in known:
             return f"no label {key}={value}{near(value, known)}"
-    for name, wanted in resources.requests(pod).items() if "Insufficient" in words else ():
-        free = {one["metadata"]["name"]: Quantity.parse(one["status"]["allocatable"].get(name, 0)) for one in nodes}
+    required = find(".spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms", pod)
+    terms = msgspec.convert(required[0], list[NodeSelectorTerm]) if required else None
+    named = {one["metadata"]["name"]: one for one in nodes}
+    fit = {
+        key: one for key, one in named.items() if node_matches(selector, terms, key, one["metadata"].get("labels", {}))
+    }
+    for name, wanted in resources.requests(pod).items() if fit and "Insufficient" in words else ():
+        free = {key: Quantity.parse(one["status"].get("allocatable", {}).get(name, 0)) for key, one in fit.items()}
         for one in pods:
             if one["spec"].get("nodeName") in free and one["status"]["phase"] in ("Pending", "Running"):
                 free[one["spec"]["nodeName"]] -= resources.requests(one).get(name, ZERO)
@@ -186,9 +193,9 @@ def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], pods: Sequence[Obj]) ->
         if free[best] < wanted:
             return f"too little {name}: {wanted} wanted, {free[best]} on {best}"
     tolerations = msgspec.convert(pod["spec"].get("tolerations") or [], list[Toleration])
-    for node in nodes:
+    for name, node in fit.items():
         for taint in msgspec.convert(node["spec"].get("taints") or [], list[Taint]):
             if taint.effect != "PreferNoSchedule" and not any(tolerates(one, taint) for one in tolerations):
                 text = f"{taint.key}={taint.value}:{taint.effect}".replace("=:", ":")
-                return f"taint {text} on {node['metadata']['name']}"
-    return words
+                return f"taint {text} on {name}"
+    return words if fit else "affinity/selector"

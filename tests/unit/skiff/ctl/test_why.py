@@ -132,7 +132,11 @@ def node(name: str, cpu: str = "4", taint: str = "", **labels: str) -> dict[str,
             [node("n1", disk="ssd"), node("n2")],
             "no node has the label disk=sdd, but there is ssd; correct nodeSelector in deployment/shop, or: skiffctl ",
         ),
-        ({}, [node("n1"), node("n2", "1")], "the pod requests 3 cpu, and no node has more left than n1, with 2; "),
+        (
+            {},
+            [node("n1"), node("n2", "1")],
+            "the pod requests 3 cpu, and no node for it has more left than n1, with 2; ",
+        ),
         (
             {},
             [node("n1", "1"), node("n2", taint="gpu")],
@@ -201,3 +205,30 @@ def test_class_nginx_needs_no_ingress_class() -> None:
     ingress = {"kind": "Ingress", "metadata": {"name": "a", "namespace": "x"}}
     assert causes.needs({**ingress, "spec": {"ingressClassName": "nginx"}}) == []
     assert causes.needs({**ingress, "spec": {"ingressClassName": "other"}}) == [("ingressclasses", "other")]
+
+
+ON_N2 = {"nodeSelectorTerms": [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]}]}
+
+
+@pytest.mark.parametrize(
+    "more",
+    [
+        {"nodeSelector": {"disk": "ssd"}},
+        {"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": ON_N2}}},
+    ],
+)
+def test_nodes_that_a_pod_does_not_ask_for_are_not_its_trouble(more: dict[str, Any]) -> None:
+    there = pod({})
+    there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "2"}}}], **more}
+    master, said = node("n1", taint="master"), "1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
+    assert causes.unplaced(there, said, [master, node("n2", "1", disk="ssd")], []).startswith("too little cpu")
+    assert (
+        causes.unplaced(there, said, [master, node("n2", taint="gpu", disk="ssd")], []) == "taint gpu:NoSchedule on n2"
+    )
+
+
+def test_a_node_that_has_never_reported_has_no_room() -> None:
+    there = pod({})
+    there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "9"}}}]}
+    nodes = [node("n1"), node("n2") | {"status": {}}]
+    assert causes.unplaced(there, "1 Insufficient cpu", nodes, []) == "too little cpu: 9 wanted, 4 on n1"

@@ -134,18 +134,20 @@ def about(pod: Obj, container: str = "") -> dict[str, str]:
 def troubles(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, str]]:
     """What is said of a pod on a node, and the container that it is about; nothing if the pod is well."""
     status, found, has_run = pod.get("status") or {}, [], False
+    first, sidecars = find(".spec.initContainers[*].name", pod), find(f"{_SIDECARS}.name", pod)
     for one in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
         state, before = one.get("state") or {}, (one.get("lastState") or {}).get("terminated") or {}
         ended, waiting = state.get("terminated") or before, state.get("waiting") or {}
         has_run = has_run or "running" in state or bool(ended)
         is_lost = before.get("reason", "").endswith("Unknown")  # with its node, which is not the container's fault
         is_over = "running" in state and (is_lost or now - timestamps.parse_or(before.get("finishedAt"), 0) > RECENT)
+        is_over |= one["name"] in sidecars and status["phase"] in ("Succeeded", "Failed")  # the kubelet has stopped it
         if waiting.get("message") and waiting["reason"] != "CrashLoopBackOff":
             found.append((f"{waiting['reason']}: {waiting['message']}", one["name"]))
         elif ended and not is_over and (ended["exitCode"] or ended is before):
             text = f"{ended.get('reason')}: {ended.get('message') or ''} exit code {ended['exitCode']}"
             found.append((text, one["name"]))
-        elif "running" in state and status["phase"] == "Pending" and not one.get("ready"):
+        elif "running" in state and one["name"] in first and one["name"] not in sidecars:
             found.append(("init container runs", one["name"]))
     ready: Obj = next((one for one in status.get("conditions") or () if one["type"] == "Ready"), {})
     if not found and (ready.get("status") == "True" or status.get("phase") == "Succeeded"):

@@ -232,3 +232,23 @@ def test_a_node_that_has_never_reported_has_no_room() -> None:
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "9"}}}]}
     nodes = [node("n1"), node("n2") | {"status": {}}]
     assert causes.unplaced(there, "1 Insufficient cpu", nodes, []) == "too little cpu: 9 wanted, 4 on n1"
+
+
+def with_sidecar(state: dict[str, Any], sidecar: dict[str, Any], phase: str) -> dict[str, Any]:
+    found = pod(state, initContainers=[{"name": "side", "image": "side", "restartPolicy": "Always"}])
+    found["status"] |= {"phase": phase, "initContainerStatuses": [{"name": "side", "ready": False, **sidecar}]}
+    return found
+
+
+def test_a_sidecar_that_is_stopped_after_the_work_has_not_crashed() -> None:
+    done = with_sidecar({"state": ended(0, "Completed")}, {"state": ended(137)}, "Succeeded")
+    assert causes.troubles(done, (), NOW) == []
+    failed = with_sidecar({"state": ended(3)}, {"state": ended(137)}, "Failed")
+    assert cause(failed).startswith("container web ends with exit code 3")
+
+
+def test_a_pod_waits_for_the_end_of_plain_init_containers_only() -> None:
+    starting = with_sidecar(waiting("PodInitializing", ""), {"state": {"running": {}}}, "Pending")
+    assert cause(starting).startswith("the pod is not ready")
+    del starting["spec"]["initContainers"][0]["restartPolicy"]
+    assert cause(starting).startswith("the pod waits for the end of init container side")

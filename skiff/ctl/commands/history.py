@@ -100,8 +100,9 @@ def changes(old: Any, new: Any, path: str = "") -> Iterator[str]:
         return
     if old is None and isinstance(new, dict | list) and new:
         old = type(new)()
-    if isinstance(old, list) and isinstance(new, list) and (key := _key(old + new)):
-        old, new = ({f"[{one[key]}]": {**one, key: None} for one in items} for items in (old, new))
+    if isinstance(old, list) and isinstance(new, list) and (key := _key(old, new)):
+        # The path has the name already, but an item may have nothing else, as in `imagePullSecrets`.
+        old, new = ({f"[{one[key]}]": _without(one, key) or one for one in items} for items in (old, new))
     if isinstance(old, dict) and isinstance(new, dict):
         for name in dict.fromkeys([*old, *new]):
             dot = "." if path and not name.startswith("[") else ""
@@ -112,9 +113,15 @@ def changes(old: Any, new: Any, path: str = "") -> Iterator[str]:
         yield f"{path}: {_short(old)} → {_short(new)}"
 
 
-def _key(items: list[Any]) -> str:
+def _without(item: dict[str, Any], key: str) -> dict[str, Any]:
+    return {name: value for name, value in item.items() if name != key}
+
+
+def _key(*lists: list[Any]) -> str:
+    """The field that tells the items of each list apart. Mounts of one volume have the same name, for example."""
     for key in ("name", "type"):  # containers, conditions
-        if items and all(isinstance(one, dict) and isinstance(one.get(key), str) for one in items):
+        names = [{str(one[key]) for one in items if isinstance(one, dict) and key in one} for items in lists]
+        if list(map(len, names)) == list(map(len, lists)):
             return key
     return ""
 

@@ -66,3 +66,18 @@ def test_who_scales_is_the_writer_and_not_who_loses_the_field() -> None:
     noted = {"manager": "me", "time": time, "fieldsV1": {"f:metadata": {"f:annotations": {"f:example.org/a": {}}}}}
     old, new = ({"metadata": {"annotations": {"example.org/a": text}, "managedFields": [noted]}} for text in "ab")
     assert writer(new, old) == ("me", time)
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        (
+            [{"name": "data", "mountPath": "/a"}, {"name": "data", "mountPath": "/c"}],
+            [{"name": "data", "mountPath": "/b"}, {"name": "data", "mountPath": "/c"}],
+        ),
+        (None, [{"name": "registry"}]),
+    ],
+    ids=["one name twice", "nothing but a name"],
+)
+def test_no_change_of_a_list_is_lost(old: Any, new: Any) -> None:
+    assert list(changes({"list": old}, {"list": new}))

@@ -39,8 +39,9 @@ OUTSIDE = (
 def outside(cluster: Cluster) -> set[str]:
     """What is in no namespace, and how nodes are marked."""
     found = [one for kind in (*OUTSIDE, "namespaces") for one in cluster.list(kind)]
-    marks = [json.dumps([one["metadata"].get("labels"), one["spec"]]) if one["kind"] == "Node" else "" for one in found]
-    return {f"{one['kind']} {one['metadata']['name']} {mark}" for one, mark in zip(found, marks, strict=True)}
+    marks = [[one["metadata"].get("labels"), one["spec"]] if one["kind"] == "Node" else "" for one in found]
+    texts = [json.dumps(one, sort_keys=True) for one in marks]
+    return {f"{one['kind']} {one['metadata']['name']} {text}" for one, text in zip(found, texts, strict=True)}
 
 
 def stage(folder: Path, cluster: Cluster) -> Stage:
@@ -155,3 +156,16 @@ def test_a_strangers_lesson_reaches_its_namespace_only(
 def test_teachers_hear_what_is_wrong_with_a_lesson(cluster: Cluster, tmp_path: Path) -> None:
     with pytest.raises(Flaw, match="content before anybody has done anything"):
         stage(strange(tmp_path / "odd", 'goal(True, "Always.")\n'), cluster).rehearse(cluster)
+
+
+@pytest.mark.parametrize("name", ["right-place", "reserved", "no-such-class"])
+def test_a_lesson_leaves_alone_what_the_learner_had_before(cluster: Cluster, name: str) -> None:
+    (node,) = cluster.nodes(1, disk="ssd")
+    assert run(["taint", "node", node, "reserved=databases:NoSchedule"]) == 0
+    quick = {"metadata": {"name": "quick"}, "provisioner": "example.com/quick"}
+    cluster.apply({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", **quick})
+    cluster.settle()
+    before = outside(cluster)
+    run(["learn", "start", name])
+    assert run(["learn", "quit"]) == 0
+    assert outside(cluster) == before

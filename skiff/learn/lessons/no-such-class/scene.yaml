@@ -1,7 +1,7 @@
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata: {name: table}
-spec: {storageClassName: quick, accessModes: [ReadWriteOnce], resources: {requests: {storage: 50Mi}}}
+spec: {storageClassName: learn-quick, accessModes: [ReadWriteOnce], resources: {requests: {storage: 50Mi}}}
 ---
 apiVersion: apps/v1
 kind: Deployment

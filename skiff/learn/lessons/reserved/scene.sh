@@ -1,2 +1,2 @@
-kubectl taint nodes --all reserved=learn:NoSchedule
+kubectl taint nodes --all learn-reserved=learn:NoSchedule
 kubectl scale deployment web --replicas=1

@@ -124,12 +124,13 @@ class Stage:
 
     def close(self) -> None:
         """Removes the namespace, and what the lesson says beyond it. Returns when they are gone."""
-        if self.own.get(f"namespace/{self.namespace}") is None:
-            return
-        if commands := self.lesson.commands("Tidy up"):
+        there = self.own.get(namespace := f"namespace/{self.namespace}")
+        # A stranger's rights have gone with the namespace.
+        if (there or self._is_trusted) and (commands := self.lesson.commands("Tidy up")):
             self.play(commands)
-        self.own.delete(f"namespace/{self.namespace}")
-        self.own.wait(f"namespace/{self.namespace}", "deleted", REMOVAL_SECONDS)
+        if there:
+            self.own.delete(namespace)
+            self.own.wait(namespace, "deleted", REMOVAL_SECONDS)
 
     def rehearse(self, tested: Cluster | None) -> None:
         """Plays scene and solution. Raises Flaw if the check accepts the untouched scene or refuses the solution.

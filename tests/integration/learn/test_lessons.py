@@ -169,3 +169,11 @@ def test_a_lesson_leaves_alone_what_the_learner_had_before(cluster: Cluster, nam
     run(["learn", "start", name])
     assert run(["learn", "quit"]) == 0
     assert outside(cluster) == before
+
+
+def test_nodes_are_freed_although_the_learner_has_deleted_the_namespace(cluster: Cluster) -> None:
+    before = outside(cluster)
+    assert run(["learn", "start", "reserved"]) == 0
+    assert run(["delete", "namespace", "learn-reserved"]) == 0
+    assert run(["learn", "quit"]) == 0
+    assert outside(cluster) == before

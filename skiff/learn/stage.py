@@ -12,6 +12,8 @@ from os import environ, pathsep
 from pathlib import Path
 from typing import Any
 
+import click
+
 from apimachinery.errors import StatusError
 from kubeclient import login
 from kubeclient.kubeconfig import KubeConfig
@@ -95,12 +97,15 @@ class Stage:
         self._limited = self._limited or self.own.limited()
         return self._limited
 
-    def open(self) -> None:
-        """Makes the namespace and sets the scene."""
+    def make_namespace(self) -> None:
         # Pods that this level refuses could take over their node, and so the cluster.
         labels = {} if self._is_trusted else {"pod-security.kubernetes.io/enforce": "baseline"}
         metadata = {"name": self.namespace, "labels": labels}
         self.own.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
+
+    def open(self) -> None:
+        """Makes the namespace and sets the scene."""
+        self.make_namespace()
         if not self._is_trusted:
             self.own.apply(STRANGER)
         if (objects := self.lesson.folder / "scene.yaml").exists():
@@ -122,12 +127,17 @@ class Stage:
         if done.returncode:
             raise Flaw(f"{self.namespace}: a command has failed: {done.stderr.strip() or done.stdout.strip()}")
 
-    def close(self) -> None:
+    def close(self, is_rehearsal: bool = False) -> None:
         """Removes the namespace, and what the lesson says beyond it. Returns when they are gone."""
         there = self.own.get(namespace := f"namespace/{self.namespace}")
         # A stranger's rights have gone with the namespace.
         if (there or self._is_trusted) and (commands := self.lesson.commands("Tidy up")):
-            self.play(commands)
+            try:
+                self.play(commands)
+            except Flaw as error:  # a learner who lacks a right for it must still get out of the lesson
+                if is_rehearsal:
+                    raise
+                click.echo(f"Warning: something may be left of {error}", err=True)
         if there:
             self.own.delete(namespace)
             self.own.wait(namespace, "deleted", REMOVAL_SECONDS)
@@ -153,5 +163,5 @@ class Stage:
         for seconds in (0, 20, 100):  # the last one for back-offs, and what controllers do every minute
             rest(seconds)
             if not (missing := self.lesson.judge(self.cluster)[1]):
-                return self.close()
+                return self.close(is_rehearsal=True)
         raise Flaw(f"{self.namespace}: the check does not accept the solution: {missing[0]}")

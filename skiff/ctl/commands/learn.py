@@ -109,6 +109,7 @@ class Learner:
             raise Failure(f"this lesson needs {lacking}")
         if self.entry:
             self.leave()
+        stage.make_namespace()  # who may not do this could not end the lesson either
         before = self.work_in(stage.namespace)
         entry = {"folder": str(lesson.folder), "whole": is_whole, "hints": 0, "before": before}
         self.notes["open"][self._session.config.server] = entry

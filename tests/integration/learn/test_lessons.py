@@ -5,6 +5,7 @@ nothing is left behind. And `skiffctl learn`, as a learner types it.
 from __future__ import annotations
 
 import contextlib
+import io
 import json
 import os
 import shutil
@@ -177,3 +178,35 @@ def test_nodes_are_freed_although_the_learner_has_deleted_the_namespace(cluster:
     assert run(["delete", "namespace", "learn-reserved"]) == 0
     assert run(["learn", "quit"]) == 0
     assert outside(cluster) == before
+
+
+def test_who_may_not_make_namespaces_stays_where_they_were(cluster: Cluster) -> None:
+    user = ["--kubeconfig", str(kubeconfig_of_eve(cluster))]
+    assert run(["learn", "start", *user]) == 1
+    assert run(["get", "pods", *user]) == 0
+
+
+def test_a_lesson_can_be_left_although_it_cannot_tidy_up(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    user = ["--kubeconfig", str(kubeconfig_of_eve(cluster))]
+    assert run(["create", "clusterrole", "places", "--verb=*", "--resource=namespaces,serviceaccounts"]) == 0
+    assert run(["create", "clusterrolebinding", "eve", "--clusterrole=places", "--serviceaccount=default:eve"]) == 0
+    cluster.settle()
+    assert run(["learn", "start", "new-kind", *user]) == 0
+    assert run(["learn", "quit", *user]) == 0
+    assert "cannot delete" in capsys.readouterr().err
+    assert cluster.get("namespace/learn-new-kind") is None
+    assert run(["get", "pods", *user]) == 0
+
+
+def kubeconfig_of_eve(cluster: Cluster) -> Path:
+    """That of the administrator of one namespace."""
+    assert run(["create", "serviceaccount", "eve"]) == 0
+    assert run(["create", "rolebinding", "eve", "--clusterrole=admin", "--serviceaccount=default:eve"]) == 0
+    with contextlib.redirect_stdout(io.StringIO()) as token:
+        assert run(["create", "token", "eve"]) == 0
+    document = json.loads(cluster.kubeconfig.read_text())
+    document["users"][0]["user"] = {"token": token.getvalue().strip()}
+    path = cluster.kubeconfig.with_name("eve")
+    path.write_text(json.dumps(document))
+    cluster.settle()
+    return path

@@ -76,7 +76,7 @@ class Lesson:
 
         try:
             runpy.run_path(str(self.folder / "check.py"), {"cluster": cluster, "goal": goal, "need": need})
-        except (ClusterError, LookupError, TypeError, AttributeError) as error:
+        except (ClusterError, LookupError, TypeError, AttributeError, ValueError) as error:
             if not missing:
                 missing.append(f"Everything is there that the check looks at ({type(error).__name__}: {error}).")
         return reached, missing

@@ -210,3 +210,11 @@ def kubeconfig_of_eve(cluster: Cluster) -> Path:
     path.write_text(json.dumps(document))
     cluster.settle()
     return path
+
+
+def test_what_a_check_cannot_read_is_a_goal_that_is_missing(cluster: Cluster) -> None:
+    """An exam has to come to its report, whatever the learner has left."""
+    played = stage(FOLDER / "old-certificate", cluster)
+    played.open()
+    played.own.patch("secret/shop-tls", {"stringData": {"tls.crt": "build/tls.crt"}})
+    assert played.lesson.judge(played.own)[1]

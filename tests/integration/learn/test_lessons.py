@@ -218,3 +218,30 @@ def test_what_a_check_cannot_read_is_a_goal_that_is_missing(cluster: Cluster) ->
     played.open()
     played.own.patch("secret/shop-tls", {"stringData": {"tls.crt": "build/tls.crt"}})
     assert played.lesson.judge(played.own)[1]
+
+
+@pytest.mark.parametrize(
+    ("name", "instead", "other", "is_right"),
+    [
+        ("read-only", "--role=list-pods", "--clusterrole=view", False),
+        ("killed-for-nothing", "8080", "8000", False),
+        ("as-many-as-needed", "=50", "=5", False),
+        ("right-place", "kubectl label", "kubectl scale deployment db --replicas=2; kubectl label", True),
+        ("no-gap", "maxUnavailable: 0", "maxUnavailable: 10%", True),
+        ("old-certificate", "/CN=shop.example.com", "/O=shop", True),
+    ],
+)
+def test_other_solutions(cluster: Cluster, name: str, instead: str, other: str, is_right: bool) -> None:
+    played = stage(FOLDER / name, cluster)
+    if lacking := played.lesson.lacks(cluster):
+        pytest.skip(f"this host has no means for it: it needs {lacking}")
+    cluster.play(cpu="1m", memory="1Mi")
+    played.open()
+    assert instead in played.lesson.commands("Solution")
+    played.play(played.lesson.commands("Solution").replace(instead, other))
+    verdicts = []
+    for seconds in (0, 20, 100):
+        cluster.settle()
+        cluster.advance(seconds=seconds)
+        verdicts.append(not played.lesson.judge(played.cluster)[1])
+    assert any(verdicts) == is_right

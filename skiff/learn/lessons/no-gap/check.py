@@ -1,3 +1,4 @@
 spec = need("deployment/web")["spec"]
 goal(spec["strategy"]["type"] == "RollingUpdate", "New pods start before the old ones end.")
-goal(spec["strategy"]["rollingUpdate"]["maxUnavailable"] in (0, "0%", "25%"), "None of the three may be missing.")
+none = (0, *(f"{share}%" for share in range(34)))  # shares are rounded down
+goal(spec["strategy"]["rollingUpdate"]["maxUnavailable"] in none, "None of the three may be missing.")

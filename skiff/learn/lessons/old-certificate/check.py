@@ -5,5 +5,6 @@ from cryptography import x509
 
 secret = need("secret/shop-tls")
 certificate = x509.load_pem_x509_certificate(base64.b64decode(secret["data"]["tls.crt"]))
-goal("shop.example.com" in certificate.subject.rfc4514_string(), "Its certificate is for `shop.example.com`.")
+names = f"{certificate.subject} {certificate.extensions}"
+goal("shop.example.com" in names, "Its certificate is for `shop.example.com`.")
 goal(certificate.not_valid_after_utc > datetime.now(UTC), "It has not expired.")

@@ -87,15 +87,11 @@ class Stage:
         #: With the learner's rights.
         self.own = Reached(kubeconfig, self.namespace)
         self._is_trusted = is_trusted
-        self._limited: Reached | None = None
 
     @property
     def cluster(self) -> Reached:
-        """As the lesson may use it."""
-        if self._is_trusted:
-            return self.own
-        self._limited = self._limited or self.own.limited()
-        return self._limited
+        """As the lesson may use it. A stranger's token is new each time: it ends with the namespace."""
+        return self.own if self._is_trusted else self.own.limited()
 
     def make_namespace(self) -> None:
         # Pods that this level refuses could take over their node, and so the cluster.

@@ -245,3 +245,11 @@ def test_other_solutions(cluster: Cluster, name: str, instead: str, other: str, 
         cluster.advance(seconds=seconds)
         verdicts.append(not played.lesson.judge(played.cluster)[1])
     assert any(verdicts) == is_right
+
+
+def test_a_strangers_lesson_that_tidies_up_can_begin_again(cluster: Cluster, tmp_path: Path) -> None:
+    folder = strange(tmp_path / "strange", 'goal(False, "Never.")\n')
+    with (folder / "lesson.md").open("a") as text:
+        text.write("\n## Tidy up\n\n```\ntrue\n```\n")
+    assert run(["learn", "start", str(folder), "--yes"]) == 0
+    assert run(["learn", "reset"]) == 0

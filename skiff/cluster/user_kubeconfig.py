@@ -50,6 +50,18 @@ def with_context(environment: Mapping[str, str], admin: dict[str, Any] | None) -
                 yield path, existing
 
 
+def renew(environment: Mapping[str, str], admin: dict[str, Any] | None) -> list[str]:
+    """Gives the user's contexts the certificate of `admin`. Returns a sentence for each file that cannot be written."""
+    failed = []
+    for path, theirs in with_context(environment, admin):
+        try:
+            if admin and admin["users"][0] not in (theirs.get("users") or []):
+                write(path, {**theirs, "users": add_context(theirs, admin, CONTEXT)["users"]})
+        except OSError as error:
+            failed.append(f"{path} keeps its old certificate: {error.strerror}")
+    return failed
+
+
 def leads_to(existing: Mapping[str, Any], name: str, admin: Mapping[str, Any] | None) -> bool:
     """Whether the cluster called `name` is the one in the kubeconfig `admin`, since a host may have several."""
     ours = [item["cluster"].get(AUTHORITY) for item in (admin or {}).get("clusters") or []]

@@ -71,8 +71,7 @@ def certs_renew(state_dir: Path, due: bool) -> None:
         click.echo(name)
     if restarted := launch.restart_readers(layout, renewed):
         click.echo(f"\nStarted again with theirs: {', '.join(restarted)}.")
-    if renewed and (ours := user_kubeconfig.read(layout.admin_kubeconfig)):
-        for path, theirs in user_kubeconfig.with_context(os.environ, ours):
-            new = user_kubeconfig.add_context(theirs, ours, user_kubeconfig.CONTEXT)
-            user_kubeconfig.write(path, {**theirs, "users": new["users"]})
     layout.renewal.unlink(missing_ok=True)
+    # Also if nothing was due, since the last attempt may have failed.
+    if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
+        stop("; ".join(failed))

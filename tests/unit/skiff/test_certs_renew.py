@@ -74,3 +74,27 @@ def test_services_start_again_also_if_the_renewal_was_interrupted(
     for _ in range(3):
         CliRunner().invoke(root, ["certs", "renew", "--due", f"--state-dir={tmp_path}"])
     assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]
+
+
+def test_a_users_kubeconfig_that_cannot_be_written_is_tried_again_without_a_further_renewal(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Or else all services would start again each day."""
+    layout, context, in_the_way = Layout.of(tmp_path), tmp_path / "config", tmp_path / "config.skiff-part"
+    settings.save(layout.settings, WANTED)
+    certificates.ensure(WANTED, layout, ManualClock(SystemClock().now() - 320 * 86_400))
+    monkeypatch.setenv("KUBECONFIG", str(context))
+    context.write_bytes(layout.admin_kubeconfig.read_bytes())
+    in_the_way.mkdir()  # this stops root, too
+    restart = Mock(return_value=[])
+    monkeypatch.setattr(launch, "restart_readers", restart)
+    each_day = ["certs", "renew", "--due", f"--state-dir={tmp_path}"]
+    days = [CliRunner().invoke(root, each_day) for _ in range(2)]
+    assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, False]
+    assert all(day.exit_code == 1 and str(context) in day.stderr for day in days)
+    in_the_way.rmdir()
+    assert CliRunner().invoke(root, each_day).exit_code == 0
+    new, theirs = (user_kubeconfig.read(path) or {} for path in (layout.admin_kubeconfig, context))
+    assert theirs["users"] == new["users"]
+    in_the_way.mkdir()
+    assert CliRunner().invoke(root, each_day).exit_code == 0, "a file that is up to date is left alone"

@@ -272,6 +272,8 @@ class Http2Channel:
         # such as containerd, disconnect clients at the fourth ping within five minutes.
         self._keepalive = _IDLE_SECONDS if target.startswith("unix:") else keepalive_seconds
         self._connection: _ClientConnection | None = None
+        #: That one, and earlier ones: their calls go on after a GOAWAY.
+        self._opened: list[_ClientConnection] = []
         self._connecting: asyncio.Task[None] | None = None
         self._failed: tuple[float, str] | None = None
         self._methods: dict[tuple[ServiceDescriptor, str], _Method] = {}
@@ -373,8 +375,9 @@ class Http2Channel:
     def close_now(self) -> None:
         self._is_closed = True
         self.stop_connecting()
-        if self._connection is not None and not self._connection.is_closed:
-            self._connection.close()
+        for connection in self._opened:
+            if not connection.is_closed:
+                connection.close()
 
     def stop_connecting(self) -> None:
         """Calls that wait for the connection fail at once."""
@@ -407,6 +410,7 @@ class Http2Channel:
         try:
             async with asyncio.timeout(self._connect_seconds):
                 self._connection = await self._open()
+            self._opened = [one for one in (*self._opened, self._connection) if not one.is_closed]
             self._failed = None
             self._connect_seconds = self._gone_seconds or _CONNECT_SECONDS
         except (OSError, ValueError) as error:

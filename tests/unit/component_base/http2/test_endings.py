@@ -8,10 +8,14 @@ from collections.abc import AsyncIterator
 import pytest
 
 from component_base.http2 import headers as hpack
-from component_base.http2.channel import RequestStream, _ClientConnection
+from component_base.http2.channel import Http2Channel, RequestStream, _ClientConnection
 from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, frame
-from component_base.rpc import Code
+from component_base.http2.host import Http2Host
+from component_base.rpc import Code, RpcError, RpcService
+from skiff_pb.etcd import rpc_pb2
+from tests.unit.component_base.http2.test_calls import KV, Handler
 from tests.unit.component_base.http2.test_strangers import Wire, asking_for, window
+from tests.waiting import until
 
 
 async def turns() -> None:
@@ -62,3 +66,27 @@ async def test_a_call_whose_reader_is_behind_at_its_deadline_ends_once_and_leave
     assert asyncio.all_tasks() == before
     assert wire.written.count(b"grpc-status") == 1
     assert call.method.handled == {Code.OK: 0, Code.DEADLINE_EXCEEDED: 1}
+
+
+async def test_a_channel_that_is_closed_also_ends_the_calls_that_went_on_after_a_goaway() -> None:
+    handler = Handler()
+    host = Http2Host([RpcService(KV, handler)])
+    channel = Http2Channel(f"127.0.0.1:{host.add_listener('127.0.0.1:0')}")
+    await host.start()
+    try:
+        hanging = asyncio.ensure_future(channel.unary(KV, "Put", rpc_pb2.PutRequest(key=b"hang")))
+        await handler.hangs.wait()
+        first = channel._connection
+        assert first is not None
+        next(iter(host.connections)).go_away()
+        await until(lambda: first.is_leaving)
+        await channel.unary(KV, "Put", rpc_pb2.PutRequest(key=b"next"))
+        assert len(host.connections) == 2
+        assert not hanging.done()
+        await channel.close()
+        assert first.is_closed
+        with pytest.raises(RpcError, match="the connection was lost"):
+            await hanging
+        await handler.cancelled.wait()
+    finally:
+        await host.stop(0)

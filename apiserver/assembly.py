@@ -204,7 +204,7 @@ class Assembly:
 
         async def informed() -> str:
             feed = self._registry.feed
-            return feed.unreadable if feed.ready.is_set() else "not finished"
+            return feed.unreadable if feed.ready.is_set() else health.UNFINISHED
 
         async def staying() -> str:
             return "process is shutting down" if self._stopping else ""

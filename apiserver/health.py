@@ -15,6 +15,8 @@ log = logging.getLogger(__name__)
 KINDS = ("healthz", "livez", "readyz")
 #: Returns "" if all is well, otherwise what is wrong.
 Check = Callable[[], Awaitable[str]]
+#: What a check says during the start. Nothing is wrong then: that is how whoever waits learns when to begin.
+UNFINISHED = "not finished"
 
 
 @dataclass(slots=True)
@@ -60,7 +62,8 @@ class ApiserverHealth:
             problem = await self._ask(kind, name)
             well = well and not problem
             if problem:
-                log.warning("%s check %s failed: %s", kind, name, problem)
+                level = logging.INFO if problem == UNFINISHED else logging.WARNING
+                log.log(level, "%s check %s failed: %s", kind, name, problem)
             lines.append(f"[-]{name} failed: reason withheld" if problem else f"[+]{name} ok")
         if unknown:
             names = ", ".join(fields.quote(name) for name in sorted(unknown))
@@ -132,7 +135,7 @@ class PostStart:
 
 
 async def _done(step: asyncio.Event) -> str:
-    return "" if step.is_set() else "not finished"
+    return "" if step.is_set() else UNFINISHED
 
 
 async def _alive(task: asyncio.Task[None]) -> str:

@@ -198,7 +198,7 @@ class ApiServer:
         if self.core.traffic.is_on:
             self.core.traffic.asked(exchange, seconds)
         level = logging.INFO if seconds >= SLOW_SECONDS and not target.is_long else logging.DEBUG
-        if exchange.status >= 500:
+        if exchange.status >= 500 and (exchange.status > 500 or exchange.path not in _ALWAYS_OPEN):  # checks log why
             level = logging.WARNING
         if log.isEnabledFor(level):
             log.log(

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import orjson
 import pytest
 
+from apiserver.health import ApiserverHealth, PostStart, ping
 from apiserver.ports import AccessDecision, Attributes, Credentials, User
 from apiserver.request.exchange import Exchange
 from apiserver.server import MASTERS, ApiServer, RequestLimits
@@ -124,3 +127,20 @@ async def test_paths_with_empty_segments_lead_nowhere() -> None:
         await app(asking.scope, asking.receive, asking.send)
         assert asking.sent[0]["status"] == 404
     assert not reached
+
+
+async def test_a_start_that_is_going_on_is_no_reason_to_warn_but_a_failed_check_is(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    health, starting = ApiserverHealth(PostStart(asyncio.Event(), ping).checks([], is_first=True)), server(60)
+    starting.shell = AsyncMock(side_effect=health.__call__)
+
+    async def warnings() -> list[str]:
+        asking = Asking("/readyz")
+        await starting(asking.scope, asking.receive, asking.send)
+        assert asking.sent[0]["status"] == 500
+        return [record.message for record in caplog.records if record.levelno >= logging.WARNING]
+
+    assert await warnings() == []
+    health.checks["etcd"] = AsyncMock(return_value="the store does not answer")
+    assert await warnings() == ["readyz check etcd failed: the store does not answer"]

@@ -96,7 +96,7 @@ def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[Key
         count = past.count()
         if request.count_only:
             return Selected((), number(b"\x20", count))
-        records = past.records(takes)
+        records = past.records(min(takes, count))  # `islice` refuses more than 63 bits
     if filters:
         records = [record for record in records if _passes(record, request)]
     if sorts:

@@ -120,3 +120,10 @@ def test_reading_a_compacted_revision_refuses_the_whole_transaction_on_every_mem
     with pytest.raises(EtcdError, match="has been compacted"):
         client.txn(success=[put(b"c"), get(b"a", revision=2)])
     assert client.revision == 3
+
+
+def test_the_highest_limit_is_like_none(client: StoreClient) -> None:
+    """An exception here would stop every member, and again at each start, since the request is in the log."""
+    past = get(b"a", b"\0", revision=3, limit=2**63 - 1, sort_target="MOD")
+    found = client.txn(success=[put(b"c"), past]).responses[1].response_range
+    assert ([kv.key for kv in found.kvs], found.more) == ([b"a", b"b"], False)

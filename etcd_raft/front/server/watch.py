@@ -1,7 +1,8 @@
 """The Watch service: many watches on one stream, each of which gets the changes of its range in order.
 
 A stream keeps unsent events per watch, so changes that arrive while it is writing are sent in one response. Their size
-is limited: beyond the limit, a watch falls behind and later reads the missing events from the history.
+is limited: beyond the limit, a watch falls behind and later reads the missing events from the history. Responses are
+cut to about the size of the largest request, since most gRPC clients refuse a message of more than 4 MB.
 """
 
 import asyncio
@@ -272,23 +273,28 @@ class _Stream:
     def _encode(self, watcher: Watcher, pending: _Pending) -> Iterator[bytes]:
         events = pending.parts[0] if len(pending.parts) == 1 else b"".join(pending.parts)
         self._pending_bytes -= len(events)
-        head = self._head(watcher, pending.revision)
         limit = self._access.limits.max_request_bytes + MESSAGE_OVERHEAD
-        if len(events) < limit or watcher.watch_id not in self._fragments:
-            yield head + events
-            return
-        cut = 0
-        while cut < len(events):
-            begin, cut = cut, _cut(events, cut, limit)
-            yield head + (b"\x38\x01" if cut < len(events) else b"") + events[begin:cut]
+        is_fragment, begin = watcher.watch_id in self._fragments, 0
+        while len(events) - begin > limit and (cut := _cut(events, begin, limit, is_fragment)):
+            end, revision = cut
+            head = self._head(watcher, pending.revision) + b"\x38\x01" if is_fragment else self._head(watcher, revision)
+            yield head + events[begin:end]
+            begin = end
+        yield self._head(watcher, pending.revision) + events[begin:]
 
 
-def _cut(events: bytes, begin: int, limit: int) -> int:
-    """The end of a fragment that starts at `begin`: before the event that no longer fits, but after at least one."""
-    end = begin
+def _cut(events: bytes, begin: int, limit: int, is_fragment: bool) -> tuple[int, int] | None:
+    """The end and the last revision of a response that starts at `begin`; None if it has to take all that is left.
+
+    It takes what fits, but at least one revision. Only a fragment may end within a revision, after at least one event.
+    """
+    cut, end, last = None, begin, 0
     while end < len(events):
         size, position = read_varint(events, end + 1)
-        if position + size - begin > limit and end > begin:
+        revision = rpc_pb2.Event.FromString(events[position : position + size]).kv.mod_revision
+        if last and (is_fragment or revision != last):
+            cut = end, last
+        end, last = position + size, revision
+        if cut and end - begin > limit:
             break
-        end = position + size
-    return end
+    return cut

@@ -18,6 +18,7 @@ from component_base.rpc import Code, RpcError
 from etcd_raft.backup import saved
 from etcd_raft.backup.saved import SavedError
 from etcd_raft.front.server import StoreLimits, services
+from etcd_raft.ports import AppliedEntry
 from etcd_raft.store import requests
 from etcd_raft.store.machine import StoreMachine
 from skiff_pb.etcd import health_pb2, rpc_pb2
@@ -365,6 +366,22 @@ async def test_events_larger_than_a_message_are_sent_in_fragments(store: Connect
     first, second = await anext(answers), await anext(answers)
     assert (first.fragment, second.fragment) == (True, False)
     assert [event.kv.mod_revision for part in (first, second) for event in part.events] == list(range(2, 72))
+    await answers.aclose()
+
+
+async def test_many_revisions_at_once_are_sent_in_several_responses(store: Connected) -> None:
+    """Most gRPC clients refuse a message of more than 4 MB. A client resumes after the revision in the header."""
+    asked: asyncio.Queue[rpc_pb2.WatchRequest] = asyncio.Queue()
+    answers = store.watch(asked)
+    asked.put_nowait(create(key=b"k", range_end=b"l"))
+    assert (await anext(answers)).created
+    counts = [3, 2, 2, 7, 1]  # five events fit into a response
+    puts = [rpc_pb2.RequestOp(request_put=rpc_pb2.PutRequest(key=b"k%d" % n, value=bytes(100_000))) for n in range(7)]
+    store.node.store.apply([AppliedEntry(1, 2, requests.entry(rpc_pb2.TxnRequest(success=puts[:n]))) for n in counts])
+    for revisions in ([2, 2, 2, 3, 3], [4, 4], [5] * 7, [6]):
+        answer = await anext(answers)
+        assert [event.kv.mod_revision for event in answer.events] == revisions
+        assert (answer.header.revision, answer.fragment) == (revisions[-1], False)
     await answers.aclose()
 
 

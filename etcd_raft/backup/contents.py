@@ -129,11 +129,7 @@ def _users(dump: Dump) -> Items:
 
 def _roles(dump: Dump) -> Items:
     for role in dump.roles:
-        granted = [
-            rpc_pb2.Permission(permType=rpc_pb2.Permission.Type.Name(p.kind), key=p.key, range_end=p.range_end)
-            for p in role.permissions
-        ]
-        message = rpc_pb2.Role(name=role.name.encode(), keyPermission=granted)
+        message = rpc_pb2.Role(name=role.name.encode(), keyPermission=[each.message() for each in role.permissions])
         yield role.name.encode(), message.SerializeToString()
 
 

@@ -124,8 +124,4 @@ class AuthService:
 def _permissions(role: Role) -> list[rpc_pb2.Permission]:
     if role.name == ROOT:
         return [rpc_pb2.Permission(permType=rpc_pb2.Permission.READWRITE, key=b"", range_end=b"\0")]
-    # An unknown type of permission grants nothing, but it is stored and listed.
-    return [
-        rpc_pb2.Permission(permType=each.kind, key=each.key, range_end=each.range_end)  # type: ignore[arg-type]
-        for each in role.permissions
-    ]
+    return [each.message() for each in role.permissions]

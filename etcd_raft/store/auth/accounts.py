@@ -31,6 +31,10 @@ class Permission(msgspec.Struct, frozen=True, array_like=True):
     key: bytes
     range_end: bytes
 
+    def message(self) -> rpc_pb2.Permission:
+        """An unknown type of permission grants nothing, but it is stored, listed and saved."""
+        return rpc_pb2.Permission(permType=self.kind, key=self.key, range_end=self.range_end)  # type: ignore[arg-type]
+
 
 class Role(msgspec.Struct, array_like=True):
     name: str

@@ -242,3 +242,11 @@ def test_a_file_without_checksum_is_taken_when_asked_for(
     run("restore", str(file), f"--data-dir={tmp_path / 'new'}", "--skip-hash-check", monkeypatch=monkeypatch)
     assert (tmp_path / "new" / "member" / "wal").is_dir()
     assert "9 keys" in capsys.readouterr().out
+
+
+def test_a_permission_of_an_unknown_type_is_saved_too() -> None:
+    """As in etcd, it can be granted, and allows nothing."""
+    store = filled()
+    grant = rpc_pb2.AuthRoleGrantPermissionRequest(name="r", perm=rpc_pb2.Permission(permType=3, key=b"k"))  # type: ignore[arg-type]
+    store.do(requests.entry(requests.AuthChange("RoleGrantPermission", grant.SerializeToString())))
+    assert load(Reader(saved(store.machine)[:-32]), 9).accounts.dump() == store.machine.accounts.dump()

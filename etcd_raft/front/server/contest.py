@@ -225,7 +225,7 @@ class LockAndElectionService:
 
 
 def _place(request: election_pb2.ProclaimRequest | election_pb2.ResignRequest) -> Contender:
-    if not request.HasField("leader"):
-        raise RpcError(Code.UNKNOWN, '"leader" field must be provided')
     leader = request.leader
+    if not leader.key:
+        raise RpcError(Code.UNKNOWN, '"leader" field must be provided')
     return Contender(leader.name, leader.key, leader.rev, leader.lease, b"")

@@ -144,3 +144,10 @@ async def test_campaigning_again_changes_the_value(channel: Http2Channel) -> Non
     assert await campaign(channel, b"two", lease) == one
     leader = await channel.unary(ELECTION, "Leader", election_pb2.LeaderRequest(name=b"e"))
     assert leader.kv.value == b"two"
+
+
+async def test_a_leader_without_a_key_proclaims_nothing(channel: Http2Channel, machine: StoreMachine) -> None:
+    request = election_pb2.ProclaimRequest(leader=election_pb2.LeaderKey(name=b"e"), value=b"v")
+    with pytest.raises(RpcError, match="must be provided"):
+        await channel.unary(ELECTION, "Proclaim", request)
+    assert not machine.space.live

@@ -195,22 +195,15 @@ def _check_present(space: Keyspace, request: rpc_pb2.PutRequest) -> None:
 
 
 def _holds(space: Keyspace, comparison: rpc_pb2.Compare) -> bool:
-    end = range_bounds(comparison.range_end)
-    if end is None:
-        return _compare(comparison, space.live.get(comparison.key))
-    records = space.records(comparison.key, end)
-    if not records:
-        # A range without keys is compared like an absent key, except that it has no value.
-        return comparison.target != _VALUE and _compare(comparison, None)
-    return all(_compare(comparison, record) for record in records)
+    """A range without keys is compared like an absent key."""
+    records = space.records(comparison.key, range_bounds(comparison.range_end))
+    return all(_compare(comparison, record) for record in records) if records else _compare(comparison, None)
 
 
 def _compare(comparison: rpc_pb2.Compare, record: KeyRecord | None) -> bool:
     target = comparison.target
     if target == _VALUE:
-        if record is None:
-            return False
-        return _result(comparison.result, decode_kv(record.field).value, comparison.value)
+        return record is not None and _result(comparison.result, decode_kv(record.field).value, comparison.value)
     if target == _MOD:
         return _result(comparison.result, record.mod if record else 0, comparison.mod_revision)
     if target == _CREATE:

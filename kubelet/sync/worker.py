@@ -281,7 +281,8 @@ class PodWorker:
         if actions.kill_pod and not actions.create_sandbox:
             self.stage = Stage.TERMINATING
             return
-        self._waiting = self._waiting | actions.waiting
+        # Without a start to repeat, earlier reasons are over: their time would make the alarm ring without end.
+        self._waiting = actions.waiting if actions.is_empty else self._waiting | actions.waiting
         self._tell(seen)
         needed = self._groundwork.is_stale or not actions.is_empty
         if needed and not await self._groundwork.write(self.pod, seen):

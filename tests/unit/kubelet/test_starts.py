@@ -3,15 +3,20 @@
 import asyncio
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from component_base.rpc import Code
 from kubelet.cri.client import RuntimeFailure
+from kubelet.cri.observe import observe_pod
+from kubelet.observed import PodSeen
 from kubelet.pod import Pod
+from kubelet.sync import worker
 from kubelet.sync.announce import Unanswered
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.turns import settled
 
 
 async def test_containers_start_in_order_and_the_status_follows(bench: Bench) -> None:
@@ -226,3 +231,31 @@ async def test_without_a_network_only_host_network_pods_start(bench: Bench) -> N
     bench.agent.state.network_complaint = ""
     bench.agent.fleet.wake_all()
     await bench.until(lambda: bench.phase(path) == "Running")
+
+
+@pytest.mark.parametrize("runs", [True, False])
+async def test_a_pod_comes_to_rest_after_a_failed_start_that_is_not_repeated(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, runs: bool
+) -> None:
+    """The container runs and only the answer was lost; or it has ended, and the pod goes on without it."""
+    start, rounds = bench.runtime.start_container, list[str]()
+
+    async def start_container(container_id: str) -> None:
+        await start(container_id)
+        if container_id == "a-0":
+            if not runs:
+                bench.runtime.made[container_id].state = cri.CONTAINER_EXITED
+            raise RuntimeFailure(Code.UNAVAILABLE, "the connection was lost")
+
+    async def observe(runtime: Any, uid: str) -> PodSeen:
+        rounds.append(uid)
+        return await observe_pod(runtime, uid)
+
+    monkeypatch.setattr(bench.runtime, "start_container", start_container)
+    path = bench.pod("a", "b", restartPolicy="Never")
+    await bench.until(lambda: bench.phase(path) == "Running")
+    bench.clock.advance(20)
+    await settled()
+    monkeypatch.setattr(worker, "observe_pod", observe)
+    await settled()
+    assert not rounds

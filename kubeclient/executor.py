@@ -1,7 +1,8 @@
 """Executes plans, and remembers their writes, so that the next plan for a key waits until the caches show them.
 
 resourceVersions of one store increase with every write, so comparing numbers tells whether the cache has seen a write
-(KEP-5504). It has seen a deletion when the object is gone or marked as deleted.
+(KEP-5504). It has seen a deletion when the object is gone or marked as deleted. A creation whose answer was lost may
+have happened, too: if the server chooses the name, a second attempt would make a second object.
 """
 
 import asyncio
@@ -10,12 +11,15 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from itertools import islice
 from typing import Any, TypeVar
 
+import msgspec
+
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
 from component_base.tasks import first_of
 from kubeclient.events import EventRecorder
-from kubeclient.informer import Informer, Informers
+from kubeclient.failures import failures
+from kubeclient.informer import METADATA_LIST, Informer, Informers
 from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, Replace, collection_and_key
 from kubeclient.rest import RestClient
 
@@ -24,6 +28,8 @@ T = TypeVar("T")
 
 #: How long a plan waits for a cache to show a write; then it continues, as upstream's expectations do.
 PATIENCE = 30.0
+#: How long a creation without an answer may still be on its way into the store; upstream's Jobs wait as long.
+DOUBT_SECONDS = 1.0
 #: How many actions run side by side.
 MAX_SLICE = 32
 
@@ -35,9 +41,21 @@ class Executor:
         self._recorder = recorder
         self._clock = clock
         self._unseen: dict[Hashable, list[tuple[Informer[Any], Callable[[], bool]]]] = {}
+        #: By key: when to ask what has become of creations without an answer, and where to list their objects.
+        self._doubts: dict[Hashable, tuple[float, set[tuple[str, str]]]] = {}
+
+    def too_early(self, key: Hashable) -> float:
+        """Seconds until `caught_up` can tell what was written for this key."""
+        return max(self._doubts[key][0] - self._clock.monotonic(), 0.0) if key in self._doubts else 0.0
 
     async def caught_up(self, key: Hashable) -> None:
-        """Returns when the caches show all writes for this key, or PATIENCE is over."""
+        """Returns when the caches show all writes for this key, or PATIENCE is over. Raises `failures()`."""
+        if key in self._doubts:
+            for path, labels in self._doubts[key][1]:
+                listed = await self._client.get_bytes(path, {"labelSelector": labels}, METADATA_LIST)
+                for one in msgspec.json.decode(listed)["items"] or ():
+                    self._expect_version(key, path, one)
+            del self._doubts[key]
         waits = [(informer, seen) for informer, seen in self._unseen.pop(key, ()) if not seen()]
         if not waits:
             return
@@ -100,9 +118,7 @@ class Executor:
                 self._recorder.event(action.reference, action.type, action.reason, action.message)
             case Create():
                 with tolerate(*(["AlreadyExists"] if action.exists_is_fine else [])):
-                    made = await self._client.create(action.path, action.body)
-                    self._expect_version(key, action.path, made)
-                    return str(made["metadata"]["name"])
+                    return await self._create(key, action)
             case Replace():
                 self._expect_version(key, action.path, await self._client.replace(action.path, action.body))
             case Patch():
@@ -125,6 +141,19 @@ class Executor:
                 self._expect_deletion(key, action.path, action.uid)
                 return collection_and_key(action.path)[1].rpartition("/")[2]
         return ""
+
+    async def _create(self, key: Hashable, action: Create) -> str:
+        try:
+            made = await self._client.create(action.path, action.body)
+        except failures() as error:
+            metadata = action.body["metadata"]
+            if not metadata.get("name") and not (isinstance(error, StatusError) and error.code < 500):
+                labels = ",".join(f"{name}={value}" for name, value in (metadata.get("labels") or {}).items())
+                _, places = self._doubts.get(key, (0.0, set()))
+                self._doubts[key] = self._clock.monotonic() + DOUBT_SECONDS, places | {(action.path, labels)}
+            raise
+        self._expect_version(key, action.path, made)
+        return str(made["metadata"]["name"])
 
     def _expect_version(self, key: Hashable, path: str, answer: dict[str, Any]) -> None:
         metadata = answer.get("metadata") or {}

@@ -103,6 +103,9 @@ class ControllerRunner:
     async def process(self, key: str) -> None:
         """Processes one key: waits until the caches show our own writes, plans, executes, and schedules the next."""
         name = self._controller.name
+        if wait := self._executor.too_early((name, key)):
+            self.queue.add_after(key, wait)
+            return
         try:
             again = await self._round(key)
         except failures() as error:

@@ -2,6 +2,7 @@
 
 import ipaddress
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from apimachinery import Obj, errors, names
@@ -13,6 +14,7 @@ from apiserver.registry.node_ports import NodePorts
 from apiserver.registry.writer import Settle, Side
 from apiserver.storage.store import ObjectStore
 from component_base.rng import Rng
+from component_base.rpc import RpcError
 from kinds.core.service.validation import cluster_ips
 from kinds.core.service.writing import has_node_ports
 from kinds.networking.service_ranges import Network
@@ -58,9 +60,12 @@ class ServiceSide(Side):
         return finish
 
     async def _release(self, what: _Taken) -> None:
+        """A failure here changes nothing of the Service's write, and `repair` frees later what is left."""
         for address in what.addresses:
-            await self.addresses.give_back(address)
-        await self.ports.give_back(what.ports)
+            with suppress(errors.StatusError):
+                await self.addresses.give_back(address)
+        with suppress(RpcError):
+            await self.ports.give_back(what.ports)
 
     # -- Addresses
 

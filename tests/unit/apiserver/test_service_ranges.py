@@ -240,3 +240,25 @@ async def test_a_default_range_that_contradicts_the_flag_is_reported_once(
     for _ in range(2):
         await kept.ensure()
     assert [one.getMessage() for one in caplog.records] == ([f"the ServiceCIDR kubernetes: {told}"] if told else [])
+
+
+async def test_a_lost_answer_about_its_address_does_not_keep_the_ports_of_a_deleted_service(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Nor does the deletion fail, which has happened."""
+    side = ServiceSide(MemoryObjects(), cast(ObjectStore, None), FLAG, range(30000, 30010), seeded(1))
+    freed: list[int] = []
+
+    async def give_back_address(address: str) -> None:
+        raise StatusError(500, "InternalError", "the store does not answer")
+
+    async def give_back_ports(ports: list[int]) -> None:
+        freed.extend(ports)
+        raise RpcError(Code.UNAVAILABLE, "the connection was lost")
+
+    monkeypatch.setattr(side.addresses, "give_back", give_back_address)
+    monkeypatch.setattr(side.ports, "give_back", give_back_ports)
+    old = {"spec": {"type": "NodePort", "clusterIP": "10.96.0.2", "ports": [{"port": 1, "nodePort": 30001}]}}
+    settle = await side.prepare(None, old, False)
+    await settle(True)
+    assert freed == [30001]

@@ -57,11 +57,13 @@ class ContentStore:
 
     async def keep(self, digest: str, lease: str) -> bool:
         """Whether the content is here, which the lease then protects."""
-        resource = pb.Resource(id=digest, type="content")
-        request = pb.AddResourceRequest(id=lease, resource=resource)
-        # First, or the garbage collector could come in between.
-        await self._containerd.call(LEASES, "AddResource", request, Empty)
+        await self._protect("content", digest, lease)
         return await self.size(digest) is not None
+
+    async def _protect(self, kind: str, name: str, lease: str) -> None:
+        """Call it before you look whether something is here, or the garbage collector could come in between."""
+        request = pb.AddResourceRequest(id=lease, resource=pb.Resource(id=name, type=kind))
+        await self._containerd.call(LEASES, "AddResource", request, Empty)
 
     async def read(self, digest: str) -> bytes:
         """Reads a whole document (manifest or config)."""
@@ -156,6 +158,7 @@ class ContentStore:
             raise RpcError(Code.INVALID_ARGUMENT, f"image has {len(layers)} layers but {len(diff_ids)} diff ids")
         chain = chain_ids(diff_ids)
         for index, (name, layer) in enumerate(zip(chain, layers, strict=True)):
+            await self._protect(f"snapshots/{self._containerd.snapshotter}", name, lease)
             if not await self._containerd.has_snapshot(name):
                 await self._apply(name, chain[index - 1] if index else "", layer, diff_ids[index], lease)
         if chain:

@@ -30,6 +30,7 @@ NOT_ON_DOCKER = {
     "test_a_build_that_fails_leaves_nothing_mounted": "`docker build` does it",
     "test_on_a_full_disk_nothing_stays_of_builds_that_were_killed": "`docker build` does it",
     "test_what_a_new_image_shares_with_one_that_is_being_removed_stays": "Docker removes its images itself",
+    "test_layers_that_an_image_finds_unpacked_stay_when_their_old_image_is_removed": "Docker unpacks its images itself",
     "test_a_process_half_started_holds_up_no_others": "Docker has runtimes of its own",
     "test_a_start_that_containerd_dies_in_fails_only_if_nothing_ran": "Docker has runtimes of its own",
     "test_a_containerd_shim_that_is_slow_to_answer_ends_no_pod_and_hides_no_end": "Docker knows the states itself",

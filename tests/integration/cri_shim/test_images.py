@@ -20,6 +20,7 @@ import pytest_asyncio
 from component_base import mount_table
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError
+from cri_shim.containerd_client import Containerd
 from cri_shim.images import dockerfile_build
 from cri_shim.images.built_in import find_busybox
 from cri_shim.images.content_store import ContentStore
@@ -401,6 +402,31 @@ async def test_what_a_new_image_shares_with_one_that_is_being_removed_stays(
 
         monkeypatch.setattr(ContentStore, "unpack", later)
         assert await images.load(str(tmp_path / "new.tar")) == ["skiff.local/new:1"]
+
+
+@pytest.mark.parametrize("own", [[], [[FileEntry("/own", b"")]]])
+async def test_layers_that_an_image_finds_unpacked_stay_when_their_old_image_is_removed(
+    shim: Node, monkeypatch: pytest.MonkeyPatch, own: list[list[FileEntry]]
+) -> None:
+    """Without a layer of its own, the image would be there, and no container of it could ever be created."""
+    common = [FileEntry("/common", bytes(len(own)))]
+    old = build_image("skiff.local/before:1", [common], {}, "amd64")
+    new = build_image("skiff.local/after:1", [common, *own], {"Cmd": ["/common"]}, "amd64")
+    has_snapshot = Containerd.has_snapshot
+
+    async def and_then_removed(containerd: Containerd, key: str) -> bool:
+        found = await has_snapshot(containerd, key)
+        await images.remove(old.name)
+        return found
+
+    async with open_images(f"unix://{shim.containerd_socket}") as images:
+        await images.load_built(old)
+        monkeypatch.setattr(Containerd, "has_snapshot", and_then_removed)
+        await images.load_built(new)
+        (loaded,) = [image for image in await images.all() if new.name in image.tags]
+        assert await has_snapshot(images._catalog._content._containerd, loaded.chain)
+        await images.remove(new.name)
+        assert not await has_snapshot(images._catalog._content._containerd, loaded.chain)
 
 
 def _files(archive: bytes) -> dict[str, bytes]:

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from component_base.rpc import RpcError
+from component_base.rpc import Code, RpcError
 from cri_shim.images.content_store import ContentStore, chain_ids
 from cri_shim.images.image_refs import Reference, parse_reference
 from cri_shim.images.registry_types import INDEX_TYPES, MANIFEST_TYPES
@@ -110,7 +110,9 @@ class ImageCatalog:
             live.add(named.target.digest)
             try:
                 facts = await self._resolve(named.target.media_type, named.target.digest)
-            except (RpcError, ValueError, KeyError, TypeError, AttributeError):
+            except (RpcError, ValueError, KeyError, TypeError, AttributeError) as error:
+                if isinstance(error, RpcError) and error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
+                    raise  # that says nothing about the image
                 # A name without local content, of another architecture, or of another form is no image of this node.
                 continue
             info = images.setdefault(facts[0], ImageInfo(*facts))

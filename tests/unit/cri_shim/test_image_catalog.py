@@ -1,0 +1,38 @@
+"""Which of containerd's names are images of this node."""
+
+from typing import Any
+
+import pytest
+
+from component_base.rpc import Code, RpcError
+from cri_shim.images.image_catalog import ImageCatalog
+from skiff_pb.containerd import containerd_pb2 as pb
+
+
+class Unreadable:
+    """A containerd that tells the name of one image, and then fails."""
+
+    def __init__(self, code: Code) -> None:
+        self.code = code
+
+    async def names(self) -> list[pb.Image]:
+        return [pb.Image(name="registry.example/app:1", target=pb.Descriptor(digest="sha256:1"))]
+
+    async def read_json(self, digest: str) -> dict[str, Any]:
+        raise RpcError(self.code, "cannot read")
+
+
+def catalog(content: Any) -> ImageCatalog:
+    return ImageCatalog(content, "amd64")
+
+
+@pytest.mark.parametrize("code", [Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED])
+async def test_an_image_is_not_said_to_be_gone_because_containerd_does_not_answer(code: Code) -> None:
+    """The kubelet would forget whose credentials have pulled it, and then let every pod use it."""
+    with pytest.raises(RpcError):
+        await catalog(Unreadable(code)).list()
+
+
+@pytest.mark.parametrize("code", [Code.NOT_FOUND, Code.INTERNAL, Code.RESOURCE_EXHAUSTED])
+async def test_a_name_with_missing_or_odd_content_is_no_image(code: Code) -> None:
+    assert await catalog(Unreadable(code)).list() == []

@@ -111,8 +111,7 @@ class ImageAccess:
         except ValueError:
             record = None
         changed = with_access(record, image_ref, repository(image), access, timestamps.format(self._clock.now()))
-        if changed is not None:
-            self._records.pulled.put(image_ref, changed)
+        self._records.pulled.put(image_ref, changed)
 
     async def recover(self, images: Sequence[cri.Image]) -> None:
         """Images whose pull had begun before a restart count as pulled by us, with unknown credentials."""

@@ -13,7 +13,6 @@ from pathlib import Path
 from typing import Generic, TypeVar
 
 import msgspec
-from msgspec import structs
 
 from component_base.pki import write_private
 
@@ -168,17 +167,14 @@ def matching_secret(access: Access, shown: Iterable[SecretUse]) -> SecretUse | N
     return None
 
 
-def with_access(record: PulledRecord | None, image_ref: str, name: str, new: Access, now: str) -> PulledRecord | None:
-    """The record with an additional way to access the image under this name; None if it has that already."""
-    if record is None:
-        known = {name: new} if new != Access() else {}
-        return PulledRecord(imageRef=image_ref, lastUpdatedTime=now, credentialMapping=known, apiVersion=VERSION)
-    before = record.credentialMapping.get(name, Access())
-    after = _merged(before, new)
-    if after == before:
-        return None
-    mapping = {**record.credentialMapping, name: after}
-    return structs.replace(record, credentialMapping=mapping, lastUpdatedTime=now, apiVersion=VERSION)
+def with_access(record: PulledRecord | None, image_ref: str, name: str, new: Access, now: str) -> PulledRecord:
+    """The record with a way to access the image under this name. It gets the time `now` also if it has that way
+    already: the image may have been removed and pulled again, and a list from between must not end its record.
+    """
+    mapping = dict(record.credentialMapping) if record is not None else {}
+    if new != Access():
+        mapping[name] = _merged(mapping.get(name, Access()), new)
+    return PulledRecord(imageRef=image_ref, lastUpdatedTime=now, credentialMapping=mapping, apiVersion=VERSION)
 
 
 def _merged(before: Access, new: Access) -> Access:

@@ -172,6 +172,16 @@ async def test_records_go_with_their_images(node: Node) -> None:
     assert PullRecords(node.folder).pulled.all() == []
 
 
+async def test_an_image_that_is_pulled_again_while_images_are_listed_stays_private(node: Node) -> None:
+    await node.start(secret("right"))
+    node.runtime.images.remove(PRIVATE)  # its record goes only with the next collection
+    node.clock.advance(300)
+    asked_at, listed = node.clock.now(), await node.runtime.list_images()
+    assert await node.start(secret("right")) == ""
+    await node.access.prune([image.id for image in listed], asked_at)
+    assert await node.start() == "ErrImagePull"
+
+
 async def test_the_files_are_upstreams_and_private(node: Node) -> None:
     await node.start(secret("right"))
     (file,) = (node.folder / "image_manager" / "pulled").iterdir()

@@ -17,6 +17,7 @@ from kubelet.events import WARNING
 from kubelet.images.pull import LOCAL_IMAGES
 from kubelet.machine import other_disk, read_disk
 from kubelet.observed import State
+from skiff_pb.cri import runtime_pb2 as cri
 
 log = logging.getLogger(__name__)
 LOG_PERIOD = 10.0
@@ -84,10 +85,7 @@ class Storekeeper:
         settings, runtime, now = self._agent.settings, self._agent.runtime, self._clock.now()
         images = await runtime.list_images()
         await self._agent.image_access.prune({image.id for image in images}, now)
-        containers = await runtime.list_containers()
-        used = {name for c in containers for name in (c.image_ref, c.image.image)}
-        used.update(*(json.loads(c.annotations.get(VOLUME_IMAGES, "{}")).values() for c in containers))
-        busy = {i.id for i in images if used & {i.id, *i.repo_tags, *i.repo_digests}}
+        busy = await self._in_use(images)
         known = {image.id: self._images.get(image.id, (now, 0.0)) for image in images}
         # Only `times` is used below: another collection may replace the attribute meanwhile.
         self._images = times = {key: (first, now if key in busy else last) for key, (first, last) in known.items()}
@@ -101,7 +99,8 @@ class Storekeeper:
             is_old = 0 < settings.image_maximum_gc_age < now - max(times[image.id])
             is_new = now - times[image.id][0] < settings.minimum_image_ttl_duration
             is_due = is_old or (freed < wanted and not is_new)
-            if is_due and not (image.id in busy or image.pinned or only_here):
+            # Asked again, since a pod may have taken it while others were removed.
+            if is_due and not (image.id in busy or image.pinned or only_here or await self._in_use([image])):
                 log.info("removing image %s, which nothing uses", image.id)
                 try:
                     await runtime.remove_image(image.id)
@@ -118,6 +117,13 @@ class Storekeeper:
             f"Failed to free sufficient space by deleting unused images (freed {freed} bytes). "
             "Investigate disk usage, as it could be used by active images, logs, volumes, or other data."
         )
+
+    async def _in_use(self, images: list[cri.Image]) -> set[str]:
+        """The ids of those that containers have, also as volumes."""
+        containers = await self._agent.runtime.list_containers()
+        used = {name for c in containers for name in (c.image_ref, c.image.image)}
+        used.update(*(json.loads(c.annotations.get(VOLUME_IMAGES, "{}")).values() for c in containers))
+        return {i.id for i in images if used & {i.id, *i.repo_tags, *i.repo_digests}}
 
 
 def rename_large(path: Path, limit: int, stamp: int) -> Path | None:

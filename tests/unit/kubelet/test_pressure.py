@@ -278,6 +278,24 @@ async def test_a_disk_that_images_do_not_fill_is_reported(bench: Bench, monkeypa
     assert [text.startswith(start) for text in told] == [True, True]
 
 
+async def test_an_image_stays_that_a_pod_takes_while_others_are_removed(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    storekeeper, removed = Storekeeper(bench.agent), list[str]()
+
+    async def slowly(image: str) -> None:
+        removed.append(image)
+        if len(removed) == 1:
+            path = bench.pod("s")
+            await bench.until(lambda: bench.phase(path) == "Running")
+
+    monkeypatch.setattr(bench.runtime, "remove_image", slowly)
+    await storekeeper.tidy()
+    bench.clock.advance(bench.agent.settings.minimum_image_ttl_duration)
+    await storekeeper.tidy()
+    assert removed == [f"sha256:{name}:1" for name in "abi"]
+
+
 async def test_two_collections_of_images_may_overlap(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
     """The regular one, and that of a node whose disk is full."""
     storekeeper, filesystem = Storekeeper(bench.agent), bench.runtime.filesystem

@@ -43,7 +43,7 @@ class PodFleet:
         self.mirrors: dict[str, Pod] = {}
         self.mirrors_changed: Callable[[], None] = lambda: None
         self._tasks: dict[PodWorker, asyncio.Task[None]] = {}
-        self._orphans: set[str] = set()
+        self._orphans: dict[str, asyncio.Task[None]] = {}
         #: Pods whose final deletion was accepted; the watch may still report them.
         self._finished: set[str] = set()
 
@@ -98,6 +98,8 @@ class PodFleet:
             name, _, _ = pod.full_name.partition("(")
             same = [one for one in self._tasks if one.is_gone and one.pod.full_name.startswith(f"{name}(")]
             before = [self._tasks[one] for one in same if pod.is_static and one.pod.is_static]
+            if uid in self._orphans:  # its new containers and volumes would be removed with the old ones
+                before.append(self._orphans[uid])
             worker = self.workers[pod.uid] = PodWorker(self._parts, pod)
             self._tasks[worker] = spawn(self._run(worker, before), f"pod {pod.full_name}")
 
@@ -165,11 +167,10 @@ class PodFleet:
         held.pop("", None)
         for uid, pod in ({uid: _pod_of({POD_UID: uid}, {}) for uid in parts.volumes.present()} | held).items():
             if uid not in self.workers and uid not in self._orphans:
-                self._orphans.add(uid)
                 if uid in held:
                     metrics.ORPHANS.add()
                     log.info("stopping %s, which is no pod of this node any more", pod.full_name)
-                spawn(self._bury(pod), f"orphan {pod.full_name}")
+                self._orphans[uid] = spawn(self._bury(pod), f"orphan {pod.full_name}")
         known = ChainMap[str, Any](self.workers, held)  # also has pods that come meanwhile
         await asyncio.to_thread(_sweep_files, parts, known)
         await parts.devices.release_unknown(known)
@@ -185,7 +186,7 @@ class PodFleet:
         except (RuntimeFailure, VolumeError, OSError) as error:
             log.warning("%s cannot be removed yet: %s", pod.full_name, error)
         finally:
-            self._orphans.discard(pod.uid)
+            del self._orphans[pod.uid]
 
 
 def _pod_of(labels: Mapping[str, str], annotations: Mapping[str, str]) -> Pod:

@@ -15,6 +15,7 @@ from kubelet.sync.static import ManifestError, StaticPods, static_pod
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.fake_api import FakeApi
+from tests.unit.kubelet.turns import settled
 from tests.waiting import until
 
 MANIFEST = "{kind: Pod, apiVersion: v1, metadata: {name: web}, spec: {containers: [{name: a, image: 'a:1'}]}}"
@@ -213,6 +214,33 @@ async def test_a_static_pod_starts_again_when_the_old_one_has_ended(bench: Bench
     await bench.until(lambda: calls.count("create a") == 2)
     bench.runtime.fail.clear()
     await bench.until(lambda: calls.count("create a") == 3)
+
+
+async def test_a_static_pod_that_comes_back_while_its_remains_are_removed_starts_after_that(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its manifest was away while the kubelet started again."""
+    fleet, runtime, ended = bench.agent.fleet, bench.runtime, asyncio.Event()
+    pod = from_object(static_pod(MANIFEST, "/m", "n", 0.0))
+    fleet.on_change(pod.uid, pod)
+    await bench.until(lambda: "start a-0" in runtime.calls)
+    await bench.restart()
+    stop_sandbox = runtime.stop_sandbox
+
+    async def slowly(sandbox_id: str) -> None:
+        monkeypatch.undo()
+        await ended.wait()
+        await stop_sandbox(sandbox_id)
+
+    monkeypatch.setattr(runtime, "stop_sandbox", slowly)
+    await fleet._sweep()
+    await bench.until(lambda: "stop a-0" in runtime.calls)
+    runtime.calls.clear()
+    fleet.on_change(pod.uid, pod)
+    await settled()
+    ended.set()
+    await bench.until(lambda: "remove_sandbox sandbox-0" in runtime.calls and runtime.calls[-1].startswith("start"))
+    assert runtime.calls.count("create a") == 1, "the new container was taken for a remainder"
 
 
 async def test_pods_make_room_for_a_static_one_that_a_new_kubelet_started_before_it_knew_them(bench: Bench) -> None:

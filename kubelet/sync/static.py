@@ -17,7 +17,7 @@ import msgspec
 import yaml
 
 from apimachinery import Obj, timestamps
-from apimachinery.errors import StatusError
+from apimachinery.errors import tolerate
 from component_base.clock import Clock
 from component_base.linux import watched
 from component_base.tasks import first_of, wait_at_most
@@ -166,10 +166,10 @@ class StaticPods:
             return
         collection = pod_path(meta["namespace"], meta["name"]).rpartition("/")[0]
         try:
-            await self._api.create(collection, mirror_of(pod, self._node, self._node_uid()))
+            with tolerate(409):
+                await self._api.create(collection, mirror_of(pod, self._node, self._node_uid()))
         except failures() as error:
-            if not isinstance(error, StatusError) or error.code != 409:
-                log.warning("the mirror of static pod %s cannot be made: %s", meta["name"], error)
+            log.warning("the mirror of static pod %s cannot be made: %s", meta["name"], error)
 
     async def _sweep(self) -> None:
         """Deletes mirror pods without a manifest, and finishes the deletion of others, which are then created again."""
@@ -178,7 +178,9 @@ class StaticPods:
             static = self._pods.get((meta.annotations or {}).get(MIRROR_ANNOTATION, ""))
             if static is not None and mirror.is_mirror_of(from_object(static)) and meta.deletionTimestamp is None:
                 continue
+            options = {"gracePeriodSeconds": 0, "preconditions": {"uid": mirror.uid}}
             try:
-                await self._api.delete(pod_path(meta.namespace, meta.name), {"gracePeriodSeconds": 0})
+                with tolerate(404, 409):  # the watch is late: it is gone, and a later pod may have its name
+                    await self._api.delete(pod_path(meta.namespace, meta.name), options)
             except failures() as error:
                 log.warning("the mirror %s cannot be deleted: %s", meta.name, error)

@@ -121,6 +121,8 @@ class FakeApi:
         self.calls.append(("DELETE", path))
         if path not in self.objects:
             raise StatusError(404, "NotFound", f"{path} not found")
+        if (body or {}).get("preconditions", {}).get("uid") not in (None, self.objects[path]["metadata"]["uid"]):
+            raise StatusError(409, "Conflict", f"{path} has another uid")
         self.drop(path)
 
     async def get_bytes(self, path: str, params: Mapping[str, str] | None = None, accept: str = "") -> bytes:

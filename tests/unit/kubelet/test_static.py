@@ -150,6 +150,26 @@ async def test_a_users_pod_that_calls_itself_a_mirror_is_deleted_as_in_upstream(
     running.cancel()
 
 
+async def test_a_late_watch_of_an_old_mirror_costs_no_later_pod_of_its_name() -> None:
+    api = FakeApi()
+    api.pod("web-node-1", {"containers": []}, annotations={MIRROR_ANNOTATION: "of an old manifest"})
+    shown = [from_object(api.objects[MIRROR])]
+    static = StaticPods(
+        folder=None,
+        node="node-1",
+        api=api,
+        clock=ManualClock(),
+        changed=lambda uid, pod: None,
+        mirrors=lambda: shown,
+        node_uid=lambda: "node-uid",
+    )
+    await static._sweep()
+    assert MIRROR not in api.objects
+    api.pod("web-node-1", {"containers": []}, uid="later")
+    await static._sweep()
+    assert MIRROR in api.objects
+
+
 async def test_mirrors_follow_the_files(tmp_path: Path) -> None:
     api = FakeApi()
     running: dict[str, Pod] = {}

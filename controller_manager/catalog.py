@@ -139,7 +139,7 @@ def _tokens(parts: Parts) -> Controller | None:
         fail(PROGRAM, f"--service-account-private-key-file: {error}")
     authority = content_of(parts.values, "root-ca-file") if parts.values["root-ca-file"] else b""
     with_token = "default" if parts.values["classic-tokens"] else ""
-    return TokensController(parts.informers, key, authority, system_rng(), with_token)
+    return TokensController(parts.informers, parts.client, key, authority, system_rng(), with_token)
 
 
 def _signing(parts: Parts) -> Syncer | None:

@@ -37,6 +37,7 @@ RIGHTS: dict[str, tuple[tuple[str, str, str], ...]] = {
     "serviceaccount-token-controller": (
         ("create", "", "secrets"),
         ("delete", "", "secrets"),
+        ("list", "", "serviceaccounts"),
         ("patch", "", "secrets serviceaccounts"),
     ),
     "node-folder-provisioner": (

@@ -16,7 +16,7 @@ from component_base.rng import Rng, suffix
 from controller_manager.views import AnyObject, Namespace, Secret
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Action, Create, Delete, Patch, Plan
-from kubeclient.rest import MERGE
+from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Controller
 from kubeclient.views import Meta
 
@@ -52,9 +52,11 @@ PATIENCE_SECONDS = 10.0
 class TokensController(Controller):
     name = "serviceaccount-token"
 
-    def __init__(self, informers: Informers, key: jwt.PrivateKey, root_ca: bytes, rng: Rng, with_token: str) -> None:
+    def __init__(
+        self, informers: Informers, client: RestClient, key: jwt.PrivateKey, root_ca: bytes, rng: Rng, with_token: str
+    ) -> None:
         """`with_token`: accounts of this name get a Secret automatically; "" for none."""
-        self._key = key
+        self._client, self._key = client, key
         self._root_ca = base64.b64encode(root_ca).decode()
         self._rng = rng
         self._with_token = with_token
@@ -63,6 +65,8 @@ class TokensController(Controller):
         self._secrets.add_index("account", _account_of)
         #: The names of deleted token Secrets, by their account.
         self._gone: dict[str, set[str]] = {}
+        #: Accounts that the apiserver has, and the watch has not shown yet.
+        self._unseen: set[str] = set()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._accounts.add_key_handler(enqueue)
@@ -74,17 +78,30 @@ class TokensController(Controller):
             for key in _account_of(old):
                 self._gone.setdefault(key, set()).add(old.metadata.name)
 
+    async def prepare(self, key: str) -> None:
+        """Before a token goes, the apiserver is asked for its account: the watch may be late."""
+        self._unseen.discard(key)
+        account = self._accounts.get(key)
+        if not all(_belongs(secret, account) for secret in self._secrets.indexed("account", key)):
+            namespace, _, name = key.partition("/")
+            # A list, since a Secret may name what no path can have.
+            listed = (await self._client.get(f"/api/v1/namespaces/{namespace}/serviceaccounts"))["items"]
+            shown = account.metadata.uid if account is not None else None
+            if any(one["metadata"]["name"] == name and one["metadata"]["uid"] != shown for one in listed):
+                self._unseen.add(key)
+
     def reconcile(self, key: str, now: float) -> Plan:
+        if key in self._unseen:  # a broken watch may miss the whole life of that account
+            return Plan(requeue_after=PATIENCE_SECONDS)
         account = self._accounts.get(key)
         batch: list[Action] = []
         has_one, wait = False, 0.0
         for secret in self._secrets.indexed("account", key):
-            noted = secret.metadata.annotations.get(ACCOUNT_UID)
             left = timestamps.parse_or(secret.metadata.creationTimestamp, now) + PATIENCE_SECONDS - now
             if account is None and left > 0:
                 wait = max(wait, left)
                 continue
-            if account is None or noted not in (None, "", account.metadata.uid):
+            if account is None or not _belongs(secret, account):
                 batch.append(Delete(secret.metadata.path(SECRETS), secret.metadata.uid))
                 continue
             has_one = True
@@ -131,6 +148,10 @@ class TokensController(Controller):
         texts = {"namespace": account.namespace, "token": jwt.sign(claims, self._key)}
         coded = {name: base64.b64encode(text.encode()).decode() for name, text in texts.items()}
         return {"ca.crt": self._root_ca, **coded}
+
+
+def _belongs(secret: Secret, account: AnyObject | None) -> bool:
+    return account is not None and secret.metadata.annotations.get(ACCOUNT_UID) in (None, "", account.metadata.uid)
 
 
 def _account_of(secret: Secret) -> list[str]:

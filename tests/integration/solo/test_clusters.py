@@ -62,6 +62,10 @@ def test_a_secret_for_an_account_gets_its_token(cluster: Cluster) -> None:
     cluster.wait("secret/key", lambda one: "token" in one.get("data", {}))
     cluster.delete("secret/key")
     cluster.wait("sa/robot", lambda one: not one.get("secrets"))
+    cluster.apply({**secret, "metadata": {"name": "key", "annotations": notes}})
+    cluster.wait("secret/key", lambda one: "token" in one.get("data", {}))
+    cluster.delete("sa/robot")
+    cluster.wait("secret/key", "deleted")
 
 
 def test_a_deployment_becomes_available(cluster: Cluster) -> None:

@@ -45,7 +45,7 @@ def caches() -> Caches:
 
 @pytest.fixture
 def tokens(caches: Caches) -> TokensController:
-    return TokensController(caches.informers, KEY, b"ROOT", seeded(1), "default")
+    return TokensController(caches.informers, caches.api.client(), KEY, b"ROOT", seeded(1), "default")
 
 
 def test_every_namespace_gets_a_default_account(caches: Caches) -> None:
@@ -88,7 +88,7 @@ def test_other_accounts_get_none_unasked_but_have_theirs_filled(caches: Caches, 
     caches.put(ACCOUNTS, account("robot"))
     assert tokens.reconcile("x/robot", NOW).is_empty
     caches.put(ACCOUNTS, account())
-    without = TokensController(caches.informers, KEY, b"ROOT", seeded(1), with_token="")
+    without = TokensController(caches.informers, caches.api.client(), KEY, b"ROOT", seeded(1), with_token="")
     assert without.reconcile("x/default", NOW).is_empty
     wanted = secret("robot-token")
     wanted["metadata"]["annotations"] = {ACCOUNT_NAME: "robot"}
@@ -107,6 +107,25 @@ def test_tokens_go_with_their_account(caches: Caches, tokens: TokensController) 
     plan = tokens.reconcile("x/default", NOW)
     assert deletes(plan) == ["left"], "an account made again is another one"
     assert len(creates(plan)) == 1
+
+
+@pytest.mark.parametrize("shows_earlier", [False, True])
+async def test_a_token_stays_if_only_the_watch_does_not_show_its_account(
+    caches: Caches, tokens: TokensController, shows_earlier: bool
+) -> None:
+    path = "/api/v1/namespaces/x/serviceaccounts/default"
+    if shows_earlier:
+        caches.put(ACCOUNTS, {"metadata": {**account()["metadata"], "uid": "earlier"}})
+    caches.api.put(path, {"metadata": {**account()["metadata"], "uid": "uid-default"}})
+    caches.api.put(f"{path}-too", {"metadata": {"name": "default-too", "uid": "other"}})
+    caches.put(SECRETS, secret("token"))
+    await tokens.prepare("x/default")
+    plan = tokens.reconcile("x/default", NOW)
+    assert not deletes(plan)
+    assert plan.requeue_after, "the watch may miss the whole life of that account"
+    caches.api.remove(path)
+    await tokens.prepare("x/default")
+    assert deletes(tokens.reconcile("x/default", NOW)) == ["token"]
 
 
 def test_an_account_forgets_deleted_tokens(caches: Caches, tokens: TokensController) -> None:

@@ -1,11 +1,12 @@
 """Reads objects from files, folders, standard input, URLs and kustomize; splits lists into their items."""
 
 import json
+import re
 import shutil
 import subprocess
 import sys
 from collections.abc import Iterator, Sequence
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from itertools import chain
 from pathlib import Path
 from typing import Any
@@ -15,6 +16,7 @@ import click
 from skiff.ctl.failures import Failure, Failures
 
 _SUFFIXES = (".json", ".yaml", ".yml")
+_BEFORE_OBJECT = re.compile(r"\s*(?=\{)")
 
 
 def load(
@@ -84,17 +86,18 @@ def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
 
 def documents(text: str, source: str) -> list[Any]:
     """The documents in YAML or JSON; parses YAML like Kubernetes (times stay text)."""
-    if text.lstrip().startswith("{"):
-        try:
-            return [json.loads(text)]
-        except ValueError:
-            pass  # several documents, or YAML in flow style
+    found, start = [], 0
+    with suppress(ValueError):  # the rest may be YAML in flow style
+        while space := _BEFORE_OBJECT.match(text, start):  # jq writes one after the other
+            value, start = json.JSONDecoder().raw_decode(text, space.end())
+            found.append(value)
+    if not text[start:].strip():
+        return found
     from apimachinery.schema import yaml_body
     from apimachinery.schema.json_body import SyntaxProblem
 
-    found, start = [], 0
     try:
-        for part in yaml_body.split(text):
+        for part in yaml_body.split(text[start:]):
             start = text.index(part, start)
             # With the lines before it, so that errors name the line of the file.
             found.append(yaml_body.parse(("\n" * text.count("\n", 0, start) + part).encode())[0])

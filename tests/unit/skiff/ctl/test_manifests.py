@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
@@ -47,3 +48,15 @@ def test_a_folder_for_kustomize_is_built(tmp_path: Path, monkeypatch: pytest.Mon
     monkeypatch.setenv("PATH", str(tmp_path))
     with pytest.raises(Failure, match="install one of them"):
         load([], kustomize=str(tmp_path))
+
+
+def test_json_objects_may_follow_each_other(tmp_path: Path) -> None:
+    """As `jq '.items[]'` writes them."""
+    file = tmp_path / "all.json"
+    text = "".join(json.dumps({"apiVersion": "v1", "kind": kind}, indent=1) + "\n" for kind in "AB")
+    for end, kinds in (("", "AB"), ("---\n{apiVersion: v1, kind: C}", "ABC")):
+        file.write_text(text + end)
+        assert [one["kind"] for _, one in load([str(file)])] == list(kinds)
+    file.write_text(text + '{"kind": ')
+    with pytest.raises(Failure, match="error parsing"):
+        load([str(file)])

@@ -226,9 +226,10 @@ async def chosen(session: Session, given: Mapping[str, Any], may_be_none: bool =
 
 
 async def current(session: Session, given: Mapping[str, Any]) -> AsyncIterator[tuple[ObjectTarget, Obj]]:
-    """The chosen objects as they are now; with --local as the files have them, and no server is asked."""
+    """The chosen objects, or their --subresource, as they are now; with --local as the files have them."""
     if not given.get("local"):
-        for target in await chosen(session, given, may_be_none=True):
+        for one in await chosen(session, given, may_be_none=True):
+            target = one.below(given.get("subresource", ""))
             with session.failures:  # only of this request: the caller's errors do not come here
                 yield target, await session.client.get(target.path)
         return

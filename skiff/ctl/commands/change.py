@@ -9,6 +9,7 @@ from typing import Any
 import click
 
 from apimachinery import Obj
+from apimachinery.alike import same
 from kubeclient.rest import JSON_PATCH, MERGE, STRATEGIC
 from skiff.ctl.commands.apply import difference
 from skiff.ctl.commands.create import send_raw
@@ -38,11 +39,8 @@ async def patch_command(session: Session, **given: Any) -> None:
     """
     patch = _patch(given)
     async for target, before in current(session, given):
-        target = target.below(given["subresource"])
-        obj = await patched(session, target, before, patch, given, _KINDS[given["kind"]])
-        versions = {one["metadata"].get("resourceVersion") for one in (before, obj)}
-        same = obj == before if not given["subresource"] else len(versions) == 1 and given["dry_run"] != "client"
-        report(obj, "patched (no change)" if same else "patched", given["output"], given["dry_run"])
+        after = await patched(session, target, before, patch, given, _KINDS[given["kind"]])
+        report(after, "patched (no change)" if same(before, after) else "patched", given["output"], given["dry_run"])
 
 
 def _patch(given: dict[str, Any]) -> Any:

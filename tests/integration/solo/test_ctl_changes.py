@@ -2,13 +2,27 @@
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import pytest
 
+from apimachinery import Obj
 from skiff.ctl.__main__ import run
 from skiff.testing import Cluster
 from tests.integration.solo.test_trouble import pod
+
+
+def deployment(name: str, image: str = "web", **notes: str) -> Obj:
+    containers = [{"name": "web", "image": image}, {"name": "log", "image": "log"}]
+    template = {"metadata": {"labels": {"app": name}}, "spec": {"containers": containers}}
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+    return {
+        "apiVersion": "apps/v1",
+        "kind": "Deployment",
+        "metadata": {"name": name, "annotations": notes},
+        "spec": spec,
+    }
 
 
 def test_a_missing_object_does_not_keep_the_others_from_their_labels(cluster: Cluster) -> None:
@@ -48,3 +62,14 @@ def test_deleting_nothing_of_a_file_is_no_error(
     file.write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
     assert [run([verb, "-f", str(file), "-l", "app=other"]) for verb in ("apply", "delete")] == [1, 0]
     assert capsys.readouterr().out == "No resources found\n"
+
+
+def test_a_patch_says_whether_it_changes_something(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.create(deployment("web"))
+    assert run(["rollout", "status", "deploy/web"]) == 0
+    for part in ("", "scale"):
+        for dry_run in ("client", "server"):
+            for replicas in (1, 2):
+                patch = json.dumps({"spec": {"replicas": replicas}})
+                assert run(["patch", "deploy/web", f"--subresource={part}", f"--dry-run={dry_run}", "-p", patch]) == 0
+                assert ("no change" in capsys.readouterr().out) == (replicas == 1), (part, dry_run)

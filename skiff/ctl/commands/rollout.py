@@ -20,9 +20,12 @@ from skiff.ctl.printing.columns import aligned
 from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session, seconds
 from skiff.ctl.targets import ObjectTarget, chosen, current, listed, patched, versions
+from skiff.ctl.three_way import LAST_APPLIED
 from skiff.ctl.words import CommandGroup
 
 _REVISION = "deployment.kubernetes.io/revision"
+#: How the annotations begin that a rollback leaves as they are.
+_KEPT = ("deployment.kubernetes.io/", LAST_APPLIED)
 _HASH = "pod-template-hash"
 _RESTARTED = "kubectl.kubernetes.io/restartedAt"
 rollout_command = CommandGroup(
@@ -136,11 +139,11 @@ async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any])
 
 def _of_replica_set(obj: dict[str, Any], deployment: dict[str, Any]) -> Revision:
     template = merge_patch.apply(obj["spec"]["template"], {"metadata": {"labels": {_HASH: None}}})
-    cause = _annotation(obj, CAUSE)
-    notes = merge_patch.apply(deployment["metadata"].get("annotations"), {CAUSE: cause or None})
+    now, then = (one["metadata"].get("annotations", {}).items() for one in (deployment, obj))
+    notes = {k: v for k, v in now if k.startswith(_KEPT)} | {k: v for k, v in then if not k.startswith(_KEPT)}
     patch = [{"op": "replace", "path": "/spec/template", "value": template}]
     patch.append({"op": "add", "path": "/metadata/annotations", "value": notes})
-    return Revision(int(_annotation(obj, _REVISION)), cause, obj["spec"]["template"], patch, obj)
+    return Revision(int(_annotation(obj, _REVISION)), _annotation(obj, CAUSE), obj["spec"]["template"], patch, obj)
 
 
 def _of_controller_revision(obj: dict[str, Any]) -> Revision:

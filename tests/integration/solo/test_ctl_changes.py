@@ -73,3 +73,13 @@ def test_a_patch_says_whether_it_changes_something(cluster: Cluster, capsys: pyt
                 patch = json.dumps({"spec": {"replicas": replicas}})
                 assert run(["patch", "deploy/web", f"--subresource={part}", f"--dry-run={dry_run}", "-p", patch]) == 0
                 assert ("no change" in capsys.readouterr().out) == (replicas == 1), (part, dry_run)
+
+
+def test_a_rollback_brings_back_annotations(cluster: Cluster) -> None:
+    for one in (deployment("web", "one", release="1"), deployment("web", "two", release="2", hotfix="yes")):
+        cluster.apply(one)
+        assert run(["rollout", "status", "deploy/web"]) == 0
+    assert run(["rollout", "undo", "deploy/web"]) == 0
+    notes = (cluster.get("deployment/web") or {})["metadata"]["annotations"]
+    assert notes.keys() == {"release", "deployment.kubernetes.io/revision"}
+    assert notes["release"] == "1"

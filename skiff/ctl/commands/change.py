@@ -39,8 +39,10 @@ async def patch_command(session: Session, **given: Any) -> None:
     """
     patch = _patch(given)
     async for target, before in current(session, given):
-        after = await patched(session, target, before, patch, given, _KINDS[given["kind"]])
-        report(after, "patched (no change)" if same(before, after) else "patched", given["output"], given["dry_run"])
+        with session.failures:
+            after = await patched(session, target, before, patch, given, _KINDS[given["kind"]])
+            what = "patched (no change)" if same(before, after) else "patched"
+            report(after, what, given["output"], given["dry_run"])
 
 
 def _patch(given: dict[str, Any]) -> Any:

@@ -137,6 +137,13 @@ async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any])
     return sorted(found, key=lambda one: one.number)
 
 
+def _numbered(found: list[Revision], number: int) -> Revision:
+    for one in found:
+        if one.number == number:
+            return one
+    raise Failure(f"unable to find specified revision {number} in history")
+
+
 def _of_replica_set(obj: dict[str, Any], deployment: dict[str, Any]) -> Revision:
     template = merge_patch.apply(obj["spec"]["template"], {"metadata": {"labels": {_HASH: None}}})
     now, then = (one["metadata"].get("annotations", {}).items() for one in (deployment, obj))
@@ -170,9 +177,7 @@ async def history(session: Session, **given: Any) -> None:
             rows = ["REVISION\tCHANGE-CAUSE", *(f"{one.number}\t{one.cause or '<none>'}" for one in found)]
             click.echo("\n".join([f"{target} ", *aligned(rows), ""]))
             continue
-        one = next((one for one in found if one.number == given["revision"]), None)
-        if one is None:
-            raise Failure("unable to find the specified revision")
+        one = _numbered(found, given["revision"])
         if (shape := printer(given["output"])) is not None:
             click.echo(shape(one.holder), nl=False)
             continue
@@ -186,35 +191,30 @@ async def history(session: Session, **given: Any) -> None:
 async def undo(session: Session, **given: Any) -> None:
     """Go back to an earlier revision."""
     async for target, obj in current(session, given | {"list_": True}):
-        found = await revisions(session, target, obj)
-        if wanted := given["to_revision"]:
-            one = next((one for one in found if one.number == wanted), None)
-            if one is None:
-                raise Failure(f"unable to find specified revision {wanted} in history")
-        elif len(found) < 2:
-            raise Failure(f'no rollout history found for {target.type.kind.lower()} "{target.name}"')
-        else:
-            one = found[-2]
-        if obj["spec"].get("paused"):
-            raise Failure(
-                f"you cannot rollback a paused deployment; resume it first with "
-                f"'skiffctl rollout resume {target}' and try again"
-            )
-        what = "rolled back"
-        if one is found[-1]:
-            what = f"skipped rollback (current template already matches revision {one.number})"
-        else:
-            kind = JSON_PATCH if obj["kind"] == "Deployment" else STRATEGIC
-            obj = await patched(session, target, obj, one.patch, given, kind)
-        report(obj, what, given["output"], given["dry_run"])
+        with session.failures:
+            found = await revisions(session, target, obj)
+            if not given["to_revision"] and len(found) < 2:
+                raise Failure(f'no rollout history found for {target.type.kind.lower()} "{target.name}"')
+            one = _numbered(found, given["to_revision"]) if given["to_revision"] else found[-2]
+            if obj["spec"].get("paused"):
+                raise Failure(
+                    f"you cannot rollback a paused deployment; resume it first with "
+                    f"'skiffctl rollout resume {target}' and try again"
+                )
+            what = "rolled back"
+            if one is found[-1]:
+                what = f"skipped rollback (current template already matches revision {one.number})"
+            else:
+                kind = JSON_PATCH if obj["kind"] == "Deployment" else STRATEGIC
+                obj = await patched(session, target, obj, one.patch, given, kind)
+            report(obj, what, given["output"], given["dry_run"])
 
 
 def _declare(name: str, summary: str) -> None:
     @command(name, "words files selector output manager", rollout_command, summary)
     async def run(session: Session, **given: Any) -> None:
-        for target in await chosen(session, given | {"list_": True}, may_be_none=True):
+        async for target, obj in current(session, given | {"list_": True}):
             with session.failures:
-                obj = await session.client.get(target.path)
                 patch, done = _change(name, target, obj, session.now())
                 report(await patched(session, target, obj, patch, {"dry_run": "none", **given}), done, given["output"])
 

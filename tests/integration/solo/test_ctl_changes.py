@@ -83,3 +83,17 @@ def test_a_rollback_brings_back_annotations(cluster: Cluster) -> None:
     notes = (cluster.get("deployment/web") or {})["metadata"]["annotations"]
     assert notes.keys() == {"release", "deployment.kubernetes.io/revision"}
     assert notes["release"] == "1"
+
+
+def test_a_refused_object_does_not_keep_the_others_from_their_change(cluster: Cluster) -> None:
+    for image in ("one", "two"):
+        cluster.apply(deployment("db"), deployment("web", image))
+        assert run(["rollout", "status", "deploy/web"]) == 0
+    assert run(["rollout", "undo", "deploy", "db", "web"]) == 1
+    patch = [
+        {"op": "test", "path": "/metadata/name", "value": "web"},
+        {"op": "add", "path": "/spec/replicas", "value": 0},
+    ]
+    assert run(["patch", "deploy", "db", "web", "--type=json", "-p", json.dumps(patch)]) == 1
+    spec = (cluster.get("deployment/web") or {})["spec"]
+    assert (spec["template"]["spec"]["containers"][0]["image"], spec["replicas"]) == ("one", 0)

@@ -45,7 +45,8 @@ class ObjectTarget:
 
 def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: str = "") -> list[ObjectTarget]:
     """Raises Failure for arguments without meaning, UnknownResource for a type that the server lacks."""
-    words = [word for word in words if word]
+    if not all(words):
+        raise Failure("resource name may not be empty")
     if not words:
         raise Failure(
             "You must specify the type of resource to get. See 'skiffctl api-resources' for the types there are."

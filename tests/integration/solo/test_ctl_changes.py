@@ -97,3 +97,10 @@ def test_a_refused_object_does_not_keep_the_others_from_their_change(cluster: Cl
     assert run(["patch", "deploy", "db", "web", "--type=json", "-p", json.dumps(patch)]) == 1
     spec = (cluster.get("deployment/web") or {})["spec"]
     assert (spec["template"]["spec"]["containers"][0]["image"], spec["replicas"]) == ("one", 0)
+
+
+def test_an_empty_name_does_not_stand_for_all(cluster: Cluster) -> None:
+    """A script's variable may be unset."""
+    cluster.create(deployment("web"))
+    assert run(["rollout", "pause", "deploy", ""]) == 1
+    assert "paused" not in (cluster.get("deployment/web") or {})["spec"]

@@ -21,8 +21,8 @@ _TRY_AGAIN = 5.0
 
 async def _nodes(session: Session, names: Sequence[str], selector: str, every: bool = False) -> list[dict[str, Any]]:
     catalog = await session.catalog()
-    if not (names or selector or every):
-        raise Failure("USAGE: name at least one node, or use --selector")
+    if bool(names) == bool(selector or every):
+        raise Failure("USAGE: name at least one node, or use --selector, but not both")
     if selector or every:
         return await listed(session, ObjectTarget(catalog.find("nodes"), ""), selector)
     return [await session.client.get(one.path) for one in parse(names, catalog, "", "nodes")]

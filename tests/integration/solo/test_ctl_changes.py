@@ -104,3 +104,8 @@ def test_an_empty_name_does_not_stand_for_all(cluster: Cluster) -> None:
     cluster.create(deployment("web"))
     assert run(["rollout", "pause", "deploy", ""]) == 1
     assert "paused" not in (cluster.get("deployment/web") or {})["spec"]
+
+
+def test_a_named_node_is_not_replaced_by_all_with_a_label(cluster: Cluster) -> None:
+    assert run(["cordon", "other", "-l", "kubernetes.io/os=linux"]) == 1
+    assert not any(one["spec"].get("unschedulable") for one in cluster.list("nodes"))

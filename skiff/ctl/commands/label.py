@@ -25,7 +25,7 @@ def split(words: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
         key, equals, value = word.partition("=")
         if equals and key:
             change: str | None = value
-        elif word.endswith("-") and len(word) > 1 and objects:
+        elif word.endswith("-") and len(word) > 1:
             key, change = word[:-1], None
         else:
             objects.append(word)

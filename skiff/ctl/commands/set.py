@@ -154,7 +154,7 @@ async def subject(session: Session, **given: Any) -> None:
 @click.option("--overwrite/--no-overwrite", default=True, help="Change what is set already.")
 async def env(session: Session, words: tuple[str, ...], list_: bool, containers: str, **given: Any) -> None:
     """Set environment variables: NAME=VALUE sets, NAME- removes, - reads them from standard input."""
-    changes = [word for place, word in enumerate(words) if "=" in word or (place and word.endswith("-"))]
+    changes = [word for word in words if "=" in word or word.endswith("-")]
     given |= {"words": [word for word in words if word not in changes], "list_": list_}
     pairs = [word.partition("=") for word in [*given["more"], *changes] if word != "-"]
     if "-" in changes:

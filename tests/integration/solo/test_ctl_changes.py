@@ -109,3 +109,14 @@ def test_an_empty_name_does_not_stand_for_all(cluster: Cluster) -> None:
 def test_a_named_node_is_not_replaced_by_all_with_a_label(cluster: Cluster) -> None:
     assert run(["cordon", "other", "-l", "kubernetes.io/os=linux"]) == 1
     assert not any(one["spec"].get("unschedulable") for one in cluster.list("nodes"))
+
+
+def test_keys_are_removed_from_the_objects_of_a_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    web = deployment("web", old="1")
+    web["spec"]["template"]["spec"]["containers"][0]["env"] = [{"name": "old", "value": "1"}]
+    (file := tmp_path / "web.json").write_text(json.dumps(web))
+    words = ["-f", str(file), "--local", "old-", "new=2", "-o"]
+    assert run(["annotate", *words, "jsonpath={.metadata.annotations}"]) == 0
+    assert capsys.readouterr().out == '{"new":"2"}'
+    assert run(["set", "env", "-c", "web", *words, "jsonpath={..env[*].name}"]) == 0
+    assert capsys.readouterr().out == "new"

@@ -196,24 +196,25 @@ def manifests(session: Session, given: Mapping[str, Any], may_be_none: bool = Fa
 async def named(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
     """What files or words name; one without a name stands for all objects of its type."""
     if given.get("filename") or given.get("kustomize"):
+        if given.get("words"):
+            raise Failure(f"files and names do not go together: {given['words'][0]}; each file needs its own -f")
         found = []
         for place, obj in manifests(session, given, may_be_none):
             with session.failures.at(place):
                 found.append(await at(session, obj))
         return found
-    return await resolve(session, given["words"], everywhere=given.get("everywhere", False))
+    found = await resolve(session, given["words"], everywhere=given.get("everywhere", False))
+    if any(one.name for one in found) and any(map(given.get, ("selector", "field_selector", "all_"))):
+        raise Failure("name cannot be provided when a selector is specified")
+    return found
 
 
 async def chosen(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
     """The objects by name, file, label, or all. Raises Failure if none of these is given."""
     found = await named(session, given, may_be_none)
-    if given.get("filename") or given.get("kustomize"):
+    if given.get("filename") or given.get("kustomize") or any(one.name for one in found):
         return found
     selectors = given.get("selector", ""), given.get("field_selector", "")
-    if any(one.name for one in found):
-        if any(selectors) or given.get("all_"):
-            raise Failure("name cannot be provided when a selector is specified")
-        return found
     if not (any(selectors) or given.get("all_") or given.get("list_")):
         raise Failure("resource(s) were provided, but no name was specified")
     targets = [

@@ -64,11 +64,8 @@ class _Get:
     async def run(self) -> None:
         given = self.given
         targets = await named(self.session, given)
-        if any(one.name for one in targets):
-            if given["everywhere"]:
-                raise Failure("a resource cannot be retrieved by name across all namespaces")
-            if given["selector"] or given["field_selector"]:
-                raise Failure("selectors and names cannot be given together")
+        if given["everywhere"] and any(one.name for one in targets):
+            raise Failure("a resource cannot be retrieved by name across all namespaces")
         targets = [one.below(given["subresource"]) for one in targets]
         if given["past"]:
             if given["watch"] or given["watch_only"] or given["subresource"]:

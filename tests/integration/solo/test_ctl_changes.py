@@ -120,3 +120,14 @@ def test_keys_are_removed_from_the_objects_of_a_file(tmp_path: Path, capsys: pyt
     assert capsys.readouterr().out == '{"new":"2"}'
     assert run(["set", "env", "-c", "web", *words, "jsonpath={..env[*].name}"]) == 0
     assert capsys.readouterr().out == "new"
+
+
+def test_files_go_with_labels_but_not_with_names(cluster: Cluster, tmp_path: Path) -> None:
+    """A shell makes `-f a.json b.json` of `-f *.json`."""
+    web = pod("web")
+    web["metadata"]["labels"] = {"app": "web"}
+    cluster.create(web)
+    (file := tmp_path / "a.json").write_text(json.dumps(web))
+    assert run(["delete", "-f", str(file), "b.json"]) == 1
+    assert run(["get", "-f", str(file), "-l", "app=web"]) == 0
+    assert run(["get", "pod/web", "-l", "app=web"]) == 1

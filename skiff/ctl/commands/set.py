@@ -27,14 +27,15 @@ _SHARED = "files selector all local output dry-run manager"
 _CONTAINERS = click.option("-c", "--containers", default="*", help="Which containers; * stands for any text.")
 
 
-def containers_of(obj: Obj) -> list[tuple[str, Obj]]:
-    """Each container with the name of its list. Raises Failure for objects without containers."""
+def containers_of(obj: Obj, pattern: str = "*") -> list[tuple[str, Obj]]:
+    """Each container whose name fits, with the name of its list. Raises Failure for objects without containers."""
     spec: Any = obj
     for key in _PLACES.get(obj["kind"], _TEMPLATE):
         spec = (spec or {}).get(key)
     if not spec:
         raise Failure(f"{obj['kind']} {obj['metadata']['name']} has no pod template")
-    return [(kind, one) for kind in ("initContainers", "containers") for one in spec.get(kind) or ()]
+    every = [(kind, one) for kind in ("initContainers", "containers") for one in spec.get(kind) or ()]
+    return [(kind, one) for kind, one in every if fnmatchcase(one["name"], pattern)]
 
 
 def _pod(obj: Obj, fields: Obj) -> Obj:
@@ -44,10 +45,10 @@ def _pod(obj: Obj, fields: Obj) -> Obj:
     return fields
 
 
-def _containers(obj: Obj, change: Callable[[Obj], Obj]) -> Obj:
+def _containers(obj: Obj, change: Callable[[Obj], Obj], pattern: str = "*") -> Obj:
     """The patch with what `change` returns for each container, if that is not so already."""
     changes: Obj = {}
-    for kind, one in containers_of(obj):
+    for kind, one in containers_of(obj, pattern):
         if merge_patch.apply(one, fields := change(one)) != one:
             changes.setdefault(kind, []).append({"name": one["name"], **fields})
     return changes and _pod(obj, changes)
@@ -90,9 +91,9 @@ async def resources(session: Session, containers: str, **given: Any) -> None:
         raise Failure("you must specify an update to requests or limits (in the form of --requests/--limits)")
 
     def patch_for(obj: Obj) -> Obj:
-        if not any(fnmatchcase(one["name"], containers) for _, one in containers_of(obj)):
+        if not containers_of(obj, containers):
             raise Failure(f"unable to find container named {containers}")
-        return _containers(obj, lambda one: {"resources": wanted} if fnmatchcase(one["name"], containers) else {})
+        return _containers(obj, lambda _: {"resources": wanted}, containers)
 
     await _change(session, given, "resource requirements", patch_for)
 
@@ -170,7 +171,8 @@ async def env(session: Session, words: tuple[str, ...], list_: bool, containers:
 
     def change(one: Obj) -> Obj:
         have = {entry["name"]: entry for entry in one.get("env") or ()}
-        if (known := have.keys() & wanted.keys()) and not given["overwrite"]:
+        known = [name for name in have.keys() & wanted.keys() if wanted[name] not in (have[name], _gone(name))]
+        if known and not given["overwrite"]:
             raise Failure(f"{', '.join(sorted(known))} already has a value, and --overwrite is false")
         new = [
             dict.fromkeys(have.get(name, ())) | entry  # a value takes the place of a reference
@@ -178,18 +180,17 @@ async def env(session: Session, words: tuple[str, ...], list_: bool, containers:
             if have.get(name, _gone(name)) != entry
         ]
         order = [{"name": name} for name in have | wanted]  # $(NAME) finds only the variables before it
-        return {"env": new, "$setElementOrder/env": order} if new and fnmatchcase(one["name"], containers) else {}
+        return {"env": new, "$setElementOrder/env": order} if new else {}
 
     if not list_:
-        await _change(session, given, "env", lambda obj: _containers(obj, change))
+        await _change(session, given, "env", lambda obj: _containers(obj, change, containers))
         return
     async for target, obj in current(session, given):
-        for _, one in containers_of(obj):
-            if fnmatchcase(one["name"], containers):
-                click.echo(f"# {obj['kind']} {target.name}, container {one['name']}")
-                for entry in one.get("env") or ():
-                    reference = f"# {entry['name']} from {json.dumps(entry.get('valueFrom'))}"
-                    click.echo(reference if "valueFrom" in entry else f"{entry['name']}={entry.get('value', '')}")
+        for _, one in containers_of(obj, containers):
+            click.echo(f"# {obj['kind']} {target.name}, container {one['name']}")
+            for entry in one.get("env") or ():
+                reference = f"# {entry['name']} from {json.dumps(entry.get('valueFrom'))}"
+                click.echo(reference if "valueFrom" in entry else f"{entry['name']}={entry.get('value', '')}")
 
 
 def _gone(name: str) -> Obj:

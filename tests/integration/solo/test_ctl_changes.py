@@ -131,3 +131,9 @@ def test_files_go_with_labels_but_not_with_names(cluster: Cluster, tmp_path: Pat
     assert run(["delete", "-f", str(file), "b.json"]) == 1
     assert run(["get", "-f", str(file), "-l", "app=web"]) == 0
     assert run(["get", "pod/web", "-l", "app=web"]) == 1
+
+
+def test_only_other_values_of_the_chosen_containers_are_overwritten(cluster: Cluster) -> None:
+    cluster.create(deployment("web"))
+    for container, pair, code in (("web", "A=1", 0), ("log", "A=2", 0), ("web", "A=1", 0), ("web", "A=3", 1)):
+        assert run(["set", "env", "deploy/web", "--overwrite=false", "-c", container, pair]) == code, (container, pair)

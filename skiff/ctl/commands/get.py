@@ -106,7 +106,7 @@ class _Get:
             if len(targets) == 1 and targets[0].name:
                 if objects:
                     click.echo(self.printer(objects[0]), nl=False)
-            elif not self.failures.met or objects:
+            elif objects or not (self.failures.met or self.given["ignore_not_found"]):
                 click.echo(self.printer(list_of(objects)), nl=False)
 
     async def _listed(self, target: ObjectTarget) -> list[dict[str, Any]]:

@@ -63,7 +63,7 @@ async def _change(
             click.echo(f"{key}={have[key]}")
         return
     for key, value in changes.items():
-        if value is None and key not in have:
+        if value is None and key not in have and not given["output"]:
             click.echo(f'{word} "{key}" not found.')
         elif value is not None and have.get(key, value) != value and not given["overwrite"] and key != CAUSE:
             raise Failure(f"'{key}' already has a value ({have[key]}), and --overwrite is false")

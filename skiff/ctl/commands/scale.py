@@ -49,7 +49,7 @@ async def _scale(session: Session, target: ObjectTarget, given: dict[str, Any]) 
             async for seen in versions(session, target):
                 if seen is None or await replicas("status") == given["replicas"]:
                     break
-    return scaled if given["dry_run"] == "client" else obj
+    return scaled if given["dry_run"] == "client" else await session.client.find(target.path) or obj
 
 
 @command("autoscale", f"words files {MAKING}")

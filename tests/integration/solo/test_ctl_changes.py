@@ -137,3 +137,13 @@ def test_only_other_values_of_the_chosen_containers_are_overwritten(cluster: Clu
     cluster.create(deployment("web"))
     for container, pair, code in (("web", "A=1", 0), ("log", "A=2", 0), ("web", "A=1", 0), ("web", "A=3", 1)):
         assert run(["set", "env", "deploy/web", "--overwrite=false", "-c", container, pair]) == code, (container, pair)
+
+
+def test_what_programs_read_is_true(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.create(deployment("web"))
+    for words, said in (
+        ("get deploy one two --ignore-not-found -o json", ""),
+        ("annotate deploy/web missing- -o jsonpath={.kind}", "Deployment"),
+        ("scale deploy/web --replicas=2 -o jsonpath={.spec.replicas}", "2"),
+    ):
+        assert (run(words.split()), capsys.readouterr().out) == (0, said)

@@ -28,6 +28,11 @@ def _format(ctx: click.Context, option: click.Parameter, value: str) -> str:
     return f"{value or 'go-template'}={template}" if template else value
 
 
+def commas(ctx: click.Context, option: click.Parameter, words: tuple[str, ...]) -> list[str]:
+    """For options whose values may also stand in one word, as `-f a.yaml,b.yaml`."""
+    return [one for word in words for one in word.split(",") if one]
+
+
 def names(type_: str = "") -> Callable[[click.Context, click.Parameter, str], list[str]]:
     """Completes words in a shell: names of this type, or of the one that was typed before them, or else types."""
 
@@ -58,7 +63,9 @@ def _bare(words: str, bare: str, about: str) -> tuple[Option]:
 _SHARED: dict[str, tuple[click.Parameter, ...]] = {
     "words": (Argument(["words"], nargs=-1, shell_complete=names(), metavar="TYPE[,TYPE] [NAME…] | TYPE/NAME…"),),
     "files": (
-        Option(["-f", "--filename"], multiple=True, help="File, folder, URL, or - for standard input."),
+        Option(
+            ["-f", "--filename"], multiple=True, callback=commas, help="File, folder, URL, or - for standard input."
+        ),
         Option(["-k", "--kustomize"], default="", help="A folder for kustomize, which must be installed."),
         Option(["-R", "--recursive"], is_flag=True, help="Folders within folders too."),
     ),
@@ -108,8 +115,8 @@ _SHARED: dict[str, tuple[click.Parameter, ...]] = {
     ),
     "data": (
         Option(["--from-literal"], multiple=True, help="KEY=VALUE."),
-        Option(["--from-file"], multiple=True, help="[KEY=]FILE, or a folder of files."),
-        Option(["--from-env-file"], multiple=True, help="File of KEY=VALUE lines."),
+        Option(["--from-file"], multiple=True, callback=commas, help="[KEY=]FILE, or a folder of files."),
+        Option(["--from-env-file"], multiple=True, callback=commas, help="File of KEY=VALUE lines."),
     ),
 }
 #: What all commands that make one object have.

@@ -16,7 +16,7 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from apimachinery import Obj
 from skiff.ctl.editing import edited
 from skiff.ctl.failures import Failure
-from skiff.ctl.options import MAKING, command, group
+from skiff.ctl.options import MAKING, command, commas, group
 from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session, seconds
 from skiff.ctl.targets import at, for_creation, lasting, manifests
@@ -109,7 +109,7 @@ creates("serviceaccount sa", "v1 ServiceAccount", summary="Create a service acco
 
 @creates("deployment deploy", "apps/v1 Deployment")
 @click.argument("words", nargs=-1, metavar="[-- COMMAND…]")
-@click.option("--image", multiple=True, required=True, help="Image; several make several containers.")
+@click.option("--image", multiple=True, callback=commas, required=True, help="Image; several make several containers.")
 @click.option("-r", "--replicas", type=int, default=1, help="How many pods.")
 @click.option("--port", type=int, default=0, help="Port the container listens on.")
 async def _deployment(session: Session, name: str, given: Obj) -> Obj:
@@ -264,15 +264,14 @@ async def token(session: Session, name: str, audience: tuple[str, ...], duration
 
 
 def _role(kind: str, *more: Callable[[Body], Body]) -> None:
-    @click.option("--verb", multiple=True, help="get, list, watch, create, update, patch, delete, *.")
-    @click.option("--resource", multiple=True, help="Resources, as pods or deployments.apps/scale.")
+    @click.option("--verb", multiple=True, callback=commas, help="get, list, watch, create, update, patch, delete, *.")
+    @click.option("--resource", multiple=True, callback=commas, help="Resources, as pods or deployments.apps/scale.")
     @click.option("--resource-name", multiple=True, help="Only objects of these names.")
     async def body(session: Session, name: str, given: Obj) -> Obj:
-        if labels := _split(given.get("aggregation_rule", ())):
+        if labels := given.get("aggregation_rule"):
             wanted = dict(one.partition("=")[::2] for one in labels)
             return {"rules": [], "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": wanted}]}}
-        resources, verbs = _split(given["resource"]), _split(given["verb"])
-        paths = _split(given.get("non_resource_url", ()))
+        resources, verbs, paths = given["resource"], given["verb"], given.get("non_resource_url")
         if not verbs or not (resources or paths):
             raise Failure(f"at least one {'resource' if verbs else 'verb'} must be specified")
         catalog = await session.catalog()
@@ -294,15 +293,11 @@ def _role(kind: str, *more: Callable[[Body], Body]) -> None:
     creates(kind.lower(), f"{_RBAC}/v1 {kind}", summary=what)(made_by)
 
 
-def _split(words: tuple[str, ...]) -> list[str]:
-    return [one for word in words for one in word.split(",") if one]
-
-
 _role("Role")
 _role(
     "ClusterRole",
-    click.option("--aggregation-rule", multiple=True, help="LABEL=VALUE of roles whose rights this one has."),
-    click.option("--non-resource-url", multiple=True, help="Paths, as /metrics or /logs/*."),
+    click.option("--aggregation-rule", multiple=True, callback=commas, help="LABEL=VALUE of the roles that it joins."),
+    click.option("--non-resource-url", multiple=True, callback=commas, help="Paths, as /metrics or /logs/*."),
 )
 
 

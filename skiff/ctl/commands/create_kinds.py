@@ -8,6 +8,7 @@ from apimachinery import Obj
 from component_base.flags import parse_mapping
 from skiff.ctl.commands.create import create_command, creates, job_spec
 from skiff.ctl.failures import Failure
+from skiff.ctl.options import commas
 from skiff.ctl.session import Session
 from skiff.ctl.words import CommandGroup
 
@@ -53,7 +54,9 @@ def _service(kind: str, *options: click.Option) -> None:
         spec = {"type": kind, "selector": {"app": name}, "ports": ports, **more}
         return {"metadata": {"labels": {"app": name}}, "spec": spec}
 
-    tcp = click.Option(["--tcp"], multiple=True, help="PORT or PORT:TARGET; several make several ports.")
+    tcp = click.Option(
+        ["--tcp"], multiple=True, callback=commas, help="PORT or PORT:TARGET; several make several ports."
+    )
     vars(body)["__click_params__"] = [*options, tcp]
     creates(kind.lower(), "v1 Service", above=service, summary=f"Create a service of type {kind}.")(body)
 

@@ -111,3 +111,20 @@ def test_an_edit_from_one_to_true_is_a_change(
     monkeypatch.setenv("KUBE_EDITOR", "sed -i /immutable/s/1/true/")
     assert run(["create", "--edit", "-f", str(tmp_path / "map.yaml"), "--dry-run=client", "-o", "yaml"]) == 0
     assert "immutable: true" in capsys.readouterr().out
+
+
+def test_commas_stand_between_values(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.chdir(tmp_path)
+    for name in "ab":
+        Path(name).write_text(f"{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}}}")
+    for words, template, said in (
+        ("-f a,b", "{.metadata.name}", "ab"),
+        ("service clusterip x --tcp=80:8080,443", "{.spec.ports[*].port}", "80 443"),
+        ("deployment x --image=a,b", "{..image}", "a b"),
+        ("configmap x --from-file=a,b --from-literal=c=d,e", "{.data.c}", "d,e"),
+        ("clusterrole x --aggregation-rule=a=1,b=2", "{..matchLabels}", '{"a":"1","b":"2"}'),
+    ):
+        assert run(["create", *words.split(), "--dry-run=client", "-o", f"jsonpath={template}"]) == 0
+        assert capsys.readouterr().out == said

@@ -66,7 +66,7 @@ _service("NodePort", click.Option(["--node-port"], type=int, default=0, help="Th
 _service("LoadBalancer")
 _service("ExternalName", click.Option(["--external-name"], required=True, help="The name that it stands for."))
 
-_RULE = re.compile(r"([\w*.-]*)(/[^=]*)=([\w-]+):([\w-]+)(?:,tls(?:=([\w-]+))?)?")
+_RULE = re.compile(r"([\w*.-]*)(/[^=]*)=([\w-]+):([\w-]+)(?:,tls(?:=([\w.-]+))?)?")
 
 
 @creates("ingress ing", "networking.k8s.io/v1 Ingress")
@@ -92,7 +92,7 @@ async def _ingress(session: Session, name: str, given: Obj) -> Obj:
         if ",tls" in text and host not in secrets.setdefault(secret, []):
             secrets[secret].append(host)
     rules = [({"host": host} if host else {}) | {"http": {"paths": paths}} for host, paths in hosts.items()]
-    tls = [{"hosts": names} | ({"secretName": one} if one else {}) for one, names in secrets.items()]
+    tls = [_given(hosts=list(filter(None, names)), secretName=one) for one, names in secrets.items()]
     spec: Obj = {"ingressClassName": given["class"], "rules": rules, "tls": tls}
     if given["default_backend"]:
         spec["defaultBackend"] = backend(*_pair(given["default_backend"], ":", "SERVICE:PORT"))

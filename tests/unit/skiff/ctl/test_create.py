@@ -128,3 +128,10 @@ def test_commas_stand_between_values(
     ):
         assert run(["create", *words.split(), "--dry-run=client", "-o", f"jsonpath={template}"]) == 0
         assert capsys.readouterr().out == said
+
+
+def test_the_tls_of_an_ingress(capsys: pytest.CaptureFixture[str]) -> None:
+    rules = ["--rule=a.com/=web:80,tls=a.com-tls", "--rule=/=web:80,tls=other"]
+    assert run(["create", "ingress", "x", *rules, "--dry-run=client", "-o", "json"]) == 0
+    tls = json.loads(capsys.readouterr().out)["spec"]["tls"]
+    assert tls == [{"hosts": ["a.com"], "secretName": "a.com-tls"}, {"secretName": "other"}]

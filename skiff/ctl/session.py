@@ -52,11 +52,11 @@ class Flags:
         """Removes these flags from a command's own, and adds those given earlier for its groups."""
         found: dict[str, Any] = {}
         for field in fields(cls):
-            value, above = own.pop(field.name, None), ctx.parent
+            value, above = (given := own.pop(field.name, None)), ctx.parent
             while not value and above is not None:
                 value, above = above.params.get(field.name), above.parent
-            if value:
-                found[field.name] = value
+            if value or given == "":  # `config` clears what is given empty
+                found[field.name] = value or given
         return cls(**found)
 
 

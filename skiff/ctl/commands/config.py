@@ -129,7 +129,7 @@ def use_context(session: Session, name: str) -> None:
 
 
 def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
-    """Makes or changes an entry of the kubeconfig, and says which of both."""
+    """Makes or changes an entry of the kubeconfig, and says which of both. An empty text removes its field."""
     with changed(flags, f"{kind}s", name) as document:
         entries = document[f"{kind}s"] = document.get(f"{kind}s") or []  # kubectl writes null for none
         entry = next((one for one in entries if one["name"] == name), None)
@@ -138,6 +138,7 @@ def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
             entries.append({"name": name, kind: new})
             return "created"
         gone = {key for group in _ONE_OF if group & new.keys() for key in group}
+        gone |= {key for key, value in fields.items() if value == ""}
         entry[kind] = {key: value for key, value in (entry.get(kind) or {}).items() if key not in gone} | new
         return "modified"
 
@@ -181,7 +182,6 @@ def set_property(session: Session, path: str, value: str, set_raw_bytes: bool) -
     if field:
         text = "".join(value.split()) if field.endswith("-data") else value  # base64 has often line breaks
         new = b64encode(value.encode()).decode() if set_raw_bytes else {"true": True, "false": ""}.get(text, text)
-        _unset(session.flags, kind, name, field)
         _put(session.flags, kind[:-1], name, {field: new})
     elif path == "current-context":
         with changed(session.flags, path) as document:

@@ -75,3 +75,19 @@ def test_lists_that_kubectl_has_left_empty_get_entries(tmp_path: Path) -> None:
     config.write_text("clusters: null\ncontexts: null\nusers: null\n")
     assert run(["config", "set-credentials", "ann", "--token=secret", f"--kubeconfig={config}"]) == 0
     assert yaml.safe_load(config.read_text())["users"] == [{"name": "ann", "user": {"token": "secret"}}]
+
+
+def test_an_empty_flag_clears_its_field(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("KUBECONFIG", str(config := tmp_path / "config"))
+    for words in (
+        "set-context shop --user=ann --namespace=web",
+        "set-context shop --namespace=",
+        "set-credentials ann --token=secret",
+        "set-credentials ann --token=",
+        "set-cluster lab --insecure-skip-tls-verify",
+        "set-cluster lab --server=https://lab",
+    ):
+        assert run(["config", *words.split()]) == 0
+    found = yaml.safe_load(config.read_text())
+    assert (found["contexts"][0]["context"], found["users"][0]["user"]) == ({"user": "ann"}, {})
+    assert found["clusters"][0]["cluster"] == {"insecure-skip-tls-verify": True, "server": "https://lab"}

@@ -43,7 +43,7 @@ class Flags:
     client_key: str | None = None
     tls_server_name: str | None = None
     proxy_url: str | None = None
-    insecure_skip_tls_verify: bool = False
+    insecure_skip_tls_verify: bool | None = None
     request_timeout: str | None = None
     verbosity: int | None = None
 
@@ -52,11 +52,11 @@ class Flags:
         """Removes these flags from a command's own, and adds those given earlier for its groups."""
         found: dict[str, Any] = {}
         for field in fields(cls):
-            value, above = (given := own.pop(field.name, None)), ctx.parent
-            while not value and above is not None:
+            value, above = own.pop(field.name, None), ctx.parent
+            while value in (None, ()) and above is not None:
                 value, above = above.params.get(field.name), above.parent
-            if value or given == "":  # `config` clears what is given empty
-                found[field.name] = value or given
+            if value not in (None, ()):  # `config` clears what is given as empty or false
+                found[field.name] = value
         return cls(**found)
 
 

@@ -73,7 +73,7 @@ def connection_options(hidden: bool) -> list[click.Option]:
         click.Option(["--client-key"], help="PEM file of its key."),
         click.Option(["--tls-server-name"], help="The name in the server's certificate."),
         click.Option(["--proxy-url"], help="HTTP proxy that leads to the server."),
-        click.Option(["--insecure-skip-tls-verify"], is_flag=True, help="Do not check the server's certificate."),
+        click.Option(["--insecure-skip-tls-verify/--tls-verify"], default=None, help="Trust any server's certificate."),
         click.Option(["--request-timeout"], help="Seconds for one request, e.g. 5s."),
         click.Option(["-v", "--v", "verbosity"], type=int, help="6 and above: show each request."),
         *(click.Option([f"--{name}"], expose_value=False, hidden=True) for name in ("cache-dir", "kuberc")),

@@ -129,7 +129,7 @@ def use_context(session: Session, name: str) -> None:
 
 
 def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
-    """Makes or changes an entry of the kubeconfig, and says which of both. An empty text removes its field."""
+    """Makes or changes an entry of the kubeconfig, and says which of both. Empty and false values remove fields."""
     with changed(flags, f"{kind}s", name) as document:
         entries = document[f"{kind}s"] = document.get(f"{kind}s") or []  # kubectl writes null for none
         entry = next((one for one in entries if one["name"] == name), None)
@@ -138,7 +138,7 @@ def _put(flags: Flags, kind: str, name: str, fields: dict[str, Any]) -> str:
             entries.append({"name": name, kind: new})
             return "created"
         gone = {key for group in _ONE_OF if group & new.keys() for key in group}
-        gone |= {key for key, value in fields.items() if value == ""}
+        gone |= {key for key, value in fields.items() if value in ("", False)}
         entry[kind] = {key: value for key, value in (entry.get(kind) or {}).items() if key not in gone} | new
         return "modified"
 

@@ -91,3 +91,11 @@ def test_an_empty_flag_clears_its_field(tmp_path: Path, monkeypatch: pytest.Monk
     found = yaml.safe_load(config.read_text())
     assert (found["contexts"][0]["context"], found["users"][0]["user"]) == ({"user": "ann"}, {})
     assert found["clusters"][0]["cluster"] == {"insecure-skip-tls-verify": True, "server": "https://lab"}
+
+
+def test_certificates_are_checked_again(tmp_path: Path) -> None:
+    config = tmp_path / "config"
+    for value in ("true", "false"):
+        words = ["set-cluster", "lab", f"--insecure-skip-tls-verify={value}", f"--kubeconfig={config}"]
+        assert run(["config", *words]) == 0
+    assert yaml.safe_load(config.read_text())["clusters"][0]["cluster"] == {}

@@ -9,6 +9,8 @@ from apimachinery.jsonpath import compiled, find
 
 _ESCAPES = {"n": "\n", "t": "\t", "r": "\r", '"': '"', "'": "'", "\\": "\\"}
 _ACTION = re.compile(r"""\{((?:"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|[^"'}])*)\}""", re.DOTALL)
+#: An index; or a filter, so that those in it are passed over.
+_INDEX = re.compile(r"\[(-?\d+)\]|\[\?\(.*?\)\]")
 _PIECE = re.compile(r"""\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|(?:\[(?:[^\]'"]|'[^']*'|"[^"]*")*\]|[^\s"'\[])+)""")
 
 
@@ -43,7 +45,7 @@ class Template:
 
     def _render(self, parts: Sequence[tuple[str, str, list[Any]]], here: Any, root: Any) -> Iterator[str]:
         for kind, content, body in parts:
-            values = [] if kind == "text" else find(content, root if content.startswith("$") else here)
+            values = [] if kind == "text" else _found(content, root if content.startswith("$") else here)
             if self._is_strict and kind == "path" and not values:
                 raise ValueError(f"{content.lstrip('.')} is not found")
             if kind == "range":
@@ -51,6 +53,15 @@ class Template:
                     yield from self._render(body, one, root)
             else:
                 yield content if kind == "text" else " ".join(map(shown, values))
+
+
+def _found(path: str, document: Any) -> list[Any]:
+    """Raises ValueError for an index beyond its list: scripts tell by this that there is no `.items[0]` yet."""
+    for index in _INDEX.finditer(path):
+        for one in find(path[: index.start()], document) if index[1] else ():
+            if isinstance(one, list) and not -len(one) <= int(index[1]) < len(one):
+                raise ValueError(f"array index out of bounds: index {index[1]}, length {len(one)}")
+    return find(path, document)
 
 
 def _split(text: str) -> list[tuple[str, str | None]]:

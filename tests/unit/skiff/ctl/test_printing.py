@@ -252,3 +252,11 @@ def test_a_strict_template_names_what_an_object_lacks() -> None:
     for template, said in ((Template("{.none}", True), "none is not found"), (GoTemplate("{{.none}}", True), '"none"')):
         with pytest.raises((ValueError, Failure), match=said):
             template.render(DOCUMENT)
+
+
+def test_an_index_beyond_the_list_is_an_error() -> None:
+    """Scripts repeat `get pods -o jsonpath={.items[0].metadata.name}` until it succeeds."""
+    for template in ("{.items[2].metadata.name}", "{range .items[-3].a[*]}{end}"):
+        with pytest.raises(ValueError, match="out of bounds"):
+            Template(template).render(DOCUMENT)
+    assert Template("{.nothing[0]}{.items[?(@.a[0]==1)]}{.items[-2].metadata.name}").render(DOCUMENT) == "a"

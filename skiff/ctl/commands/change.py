@@ -50,8 +50,8 @@ def _patch(given: dict[str, Any]) -> Any:
         raise Failure("must specify exactly one of --patch or --patch-file")
     text = given["patch"] or Path(given["patch_file"]).read_text()
     found = documents(text, "the patch")
-    if not found or not isinstance(found[0], (dict, list)):
-        raise Failure("unable to parse the patch: it is neither an object nor a list")
+    if not found or not isinstance(found[0], list if given["kind"] == "json" else dict):
+        raise Failure("unable to parse the patch: it must be a list with --type=json, and an object otherwise")
     return found[0]
 
 

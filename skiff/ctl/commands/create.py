@@ -72,7 +72,7 @@ async def made(session: Session, obj: dict[str, Any], given: dict[str, Any], wha
         params = lasting(dry_run, given.get("field_manager") or "skiffctl-create", given.get("validate") or "Strict")
         obj = await session.client.create(target.type.path(target.namespace), for_creation(obj), params)
     elif session.flags.namespace and obj.get("kind") not in ("Namespace", "ClusterRole", "ClusterRoleBinding"):
-        obj = {**obj, "metadata": {**obj["metadata"], "namespace": session.namespace}}
+        obj = {**obj, "metadata": {**(obj.get("metadata") or {}), "namespace": session.namespace}}
     report(obj, what, given.get("output", ""), dry_run)
     return obj
 

@@ -135,3 +135,11 @@ def test_the_tls_of_an_ingress(capsys: pytest.CaptureFixture[str]) -> None:
     assert run(["create", "ingress", "x", *rules, "--dry-run=client", "-o", "json"]) == 0
     tls = json.loads(capsys.readouterr().out)["spec"]["tls"]
     assert tls == [{"hosts": ["a.com"], "secretName": "a.com-tls"}, {"secretName": "other"}]
+
+
+def test_the_wrong_shape_is_no_bug_of_this_program(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (file := tmp_path / "map.yaml").write_text("{apiVersion: v1, kind: ConfigMap}")
+    assert run(["create", "-f", str(file), "-n", "shop", "--dry-run=client"]) == 0
+    file.write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
+    assert run(["patch", "-f", str(file), "--local", "-p", "[{op: remove, path: /data}]"]) == 1
+    assert "--type=json" in capsys.readouterr().err

@@ -12,10 +12,8 @@ import yaml
 
 from apimachinery.schema.json_body import SyntaxProblem, whole_number
 
-try:
-    _Base: type[yaml.SafeLoader] = yaml.CSafeLoader  # type: ignore[assignment]
-except AttributeError:
-    _Base = yaml.SafeLoader
+_Base: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+_BaseDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
 
 _ALIAS_BUDGET = 400_000  # nodes after expansion: far more than real objects have, but nested aliases exceed it
 _MAX_DEPTH = 300
@@ -26,14 +24,19 @@ _INTEGER = re.compile(r"[-+]?(?:0b[01_]+|0o?[0-7_]+|0x[0-9a-fA-F_]+|[1-9][0-9_]*
 _FLOAT = re.compile(r"[-+]?(?:\.[0-9]+|[0-9]+(?:\.[0-9]*)?)(?:[eE][-+]?[0-9]+)?")
 
 
-class _Loader(_Base):  # type: ignore[misc, valid-type]
+class _Loader(_Base):  # type: ignore[misc]
     """PyYAML's safe loader with other rules for scalars; it refuses all other tags."""
 
     yaml_implicit_resolvers: dict[str, list[tuple[str, re.Pattern[str]]]] = {}  # noqa: RUF012 - the base class's own shape
 
 
+class Dumper(_BaseDumper):  # type: ignore[misc]
+    """Quotes the texts that PyYAML or upstream would read as something else, such as `n` and `089`."""
+
+
 def _add(tag: str, pattern: str, first: str) -> None:
-    _Loader.add_implicit_resolver(f"tag:yaml.org,2002:{tag}", re.compile(pattern), list(first))
+    for one in (_Loader, Dumper):
+        one.add_implicit_resolver(f"tag:yaml.org,2002:{tag}", re.compile(pattern), list(first))
 
 
 _BOOLEANS = "y|Y|yes|Yes|YES|on|On|ON|true|True|TRUE|n|N|no|No|NO|off|Off|OFF|false|False|FALSE"
@@ -70,11 +73,6 @@ _Loader.add_constructor("tag:yaml.org,2002:merge", lambda loader, node: node.val
 _Loader.add_constructor(
     "tag:yaml.org,2002:binary", lambda loader, node: b64decode(node.value).decode("utf-8", "replace")
 )
-
-
-def is_number(text: str) -> bool:
-    """Whether `parse` takes this for a number unless it is quoted."""
-    return bool(_INTEGER.fullmatch(text) or _FLOAT.fullmatch(text))
 
 
 def split(text: str) -> list[str]:

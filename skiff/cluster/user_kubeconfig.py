@@ -95,6 +95,8 @@ def read(path: Path) -> dict[str, Any] | None:
 
 def write(path: Path, content: dict[str, Any]) -> None:
     """Writes atomically with mode 0600: the file has keys, perhaps of other clusters. It gets its folder's owner."""
+    from apimachinery.schema.yaml_body import Dumper  # slow to import, and most commands only read
+
     path = path.resolve()  # a link stays
     found = next(place for place in (path, *path.parents) if place.exists())
     owner = found.stat()
@@ -102,7 +104,7 @@ def write(path: Path, content: dict[str, Any]) -> None:
     part = path.with_name(path.name + ".skiff-part")
     part.unlink(missing_ok=True)  # it may be a link to somewhere else, in a folder where others write
     with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
-        yaml.safe_dump(content, file, sort_keys=False)
+        yaml.dump(content, file, Dumper, sort_keys=False)
     if os.geteuid() == 0:  # others may not, and under sudo the file is the calling user's
         for made in (part, *(folder for folder in path.parents if found in folder.parents)):
             os.chown(made, owner.st_uid, owner.st_gid, follow_symlinks=False)

@@ -6,15 +6,14 @@ from typing import Any
 
 import yaml
 
-from apimachinery.schema.yaml_body import is_number
+from apimachinery.schema.yaml_body import Dumper
 
-_Base: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-_WORDS = frozenset("yYnN")  # booleans in Kubernetes' YAML, plain words for PyYAML
+_RESOLVER = Dumper(None)
 _TEXT = "tag:yaml.org,2002:str"
 _NAME = re.compile(r"[^\W\d]([\w./-]*\w)?")
 
 
-class _Dumper(_Base):  # type: ignore[misc]
+class _Dumper(Dumper):
     def ignore_aliases(self, data: Any) -> bool:
         return True
 
@@ -22,11 +21,11 @@ class _Dumper(_Base):  # type: ignore[misc]
 def _text(dumper: Any, value: str) -> Any:
     if "\n" in value and not any(line != line.rstrip() for line in value.split("\n")) and "\t" not in value:
         return dumper.represent_scalar(_TEXT, value, style="|")
-    return dumper.represent_scalar(_TEXT, value, style='"' if _is_ambiguous(value, dumper) else None)
+    return dumper.represent_scalar(_TEXT, value, style='"' if _is_ambiguous(value) else None)
 
 
-def _is_ambiguous(text: str, resolver: Any) -> bool:
-    return text in _WORDS or is_number(text) or resolver.resolve(yaml.ScalarNode, text, (True, False)) != _TEXT
+def _is_ambiguous(text: str) -> bool:
+    return bool(_RESOLVER.resolve(yaml.ScalarNode, text, (True, False)) != _TEXT)
 
 
 _Dumper.add_representer(str, _text)
@@ -61,7 +60,7 @@ def _flow(value: Any, indent: str) -> str:
 
 
 def _key(text: str) -> str:
-    is_plain = _NAME.fullmatch(text) and not _is_ambiguous(text, yaml.resolver.Resolver())
+    is_plain = _NAME.fullmatch(text) and not _is_ambiguous(text)
     return text if is_plain else json.dumps(text, ensure_ascii=False)
 
 

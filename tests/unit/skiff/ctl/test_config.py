@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 import yaml
 
+from apimachinery.schema import yaml_body
 from skiff.ctl.__main__ import run
 
 
@@ -99,3 +100,12 @@ def test_certificates_are_checked_again(tmp_path: Path) -> None:
         words = ["set-cluster", "lab", f"--insecure-skip-tls-verify={value}", f"--kubeconfig={config}"]
         assert run(["config", *words]) == 0
     assert yaml.safe_load(config.read_text())["clusters"][0]["cluster"] == {}
+
+
+@pytest.mark.parametrize("name", ["n", "012345678901", "1e3", "12:30"])
+def test_names_stay_texts_for_all_readers(name: str, tmp_path: Path) -> None:
+    """kubectl refuses the whole file for one name that it takes for a boolean or a number."""
+    config = tmp_path / "config"
+    assert run(["config", "set-context", name, f"--kubeconfig={config}"]) == 0
+    for found in (yaml_body.parse(config.read_bytes())[0], yaml.safe_load(config.read_text())):
+        assert found["contexts"][0]["name"] == name

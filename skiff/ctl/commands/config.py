@@ -181,8 +181,8 @@ def set_property(session: Session, path: str, value: str, set_raw_bytes: bool) -
     kind, name, field = _place(path)
     if field:
         text = "".join(value.split()) if field.endswith("-data") else value  # base64 has often line breaks
-        new = b64encode(value.encode()).decode() if set_raw_bytes else {"true": True, "false": ""}.get(text, text)
-        _put(session.flags, kind[:-1], name, {field: new})
+        new = b64encode(value.encode()).decode() if set_raw_bytes else text
+        _put(session.flags, kind[:-1], name, {field: new == "true" if field.startswith("insecure") else new})
     elif path == "current-context":
         with changed(session.flags, path) as document:
             document[path] = value

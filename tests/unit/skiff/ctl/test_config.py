@@ -109,3 +109,10 @@ def test_names_stay_texts_for_all_readers(name: str, tmp_path: Path) -> None:
     assert run(["config", "set-context", name, f"--kubeconfig={config}"]) == 0
     for found in (yaml_body.parse(config.read_bytes())[0], yaml.safe_load(config.read_text())):
         assert found["contexts"][0]["name"] == name
+
+
+def test_true_is_a_text_where_the_field_is_one(tmp_path: Path) -> None:
+    config = tmp_path / "config"
+    for field, value in (("user", "true"), ("namespace", "false")):
+        assert run(["config", "set", f"contexts.a.{field}", value, f"--kubeconfig={config}"]) == 0
+    assert yaml.safe_load(config.read_text())["contexts"][0]["context"] == {"user": "true", "namespace": "false"}

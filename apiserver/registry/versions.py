@@ -83,7 +83,9 @@ def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int =
     loop = asyncio.get_running_loop()
 
     def waited(convert: "Convert", obj: Obj) -> Obj:
-        return asyncio.run_coroutine_threadsafe(convert([obj]), loop).result()[0]
+        if len(obj) == 2:  # an apply also converts parts of objects: this one has only its kind and version
+            return obj
+        return asyncio.run_coroutine_threadsafe(convert([{"metadata": {}, **obj}]), loop).result()[0]
 
     known = {one.api_version: one.convert for one in info.custom.versions.values()}
     conversions = {version: partial(waited, convert) for version, convert in known.items() if convert is not None}

@@ -233,3 +233,23 @@ def test_a_webhook_that_hangs_holds_up_no_request_that_does_not_need_it(
         assert api.patch(f"{place}/v2", json={}, headers=MERGE).json() == created.json()
     assert api.delete(f"{place}/{through}").status_code == 200
     assert api.get(f"{place}/{through}").status_code == 404
+
+
+@pytest.mark.parametrize("has_status", [False, True])
+def test_who_has_applied_a_label_can_drop_it_in_another_version(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook, has_status: bool
+) -> None:
+    """Without what was applied before, the object has no metadata, and without a status it has nothing at all."""
+    group = establish(api, converted(hook))
+    old, new = (f"{collection(group, namespace, version)}/a" for version in SPECS)
+    body = crontab(group, "a", cron="1")
+    body["metadata"]["annotations"] = {"team": "a"}
+    assert api.patch(f"{old}?fieldManager=m", json=body, headers=APPLY).status_code == 201
+    if has_status:
+        assert api.patch(f"{old}/status", json={"status": {"replicas": 1}}, headers=MERGE).status_code == 200
+    body = {**crontab(group, "a", "v2"), "spec": {"schedule": "2"}}
+    applied = api.patch(f"{new}?fieldManager=m", json=body, headers=APPLY)
+    assert applied.status_code == 200, applied.text
+    assert (applied.json()["spec"], applied.json()["metadata"].get("annotations")) == ({"schedule": "2"}, None)
+    sent = [one for review in hook.seen for one in review["request"]["objects"]]
+    assert all(one.keys() & {"spec", "status"} for one in sent), "a webhook would make up values for an empty object"

@@ -108,7 +108,7 @@ def _metadata(made: Obj, was: Obj, head: str) -> Obj:
     result = dict(was)
     for name in ("labels", "annotations"):
         given = made.get(name)
-        if given is None:
+        if given in (None, {}):
             result.pop(name, None)
             continue
         if not isinstance(given, dict):

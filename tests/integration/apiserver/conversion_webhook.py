@@ -16,9 +16,10 @@ from component_base.pki import CertificateAuthority, Usage
 
 def convert(obj: Obj, api_version: str) -> Obj:
     spec = dict(obj.get("spec") or {})
-    names = ("cron", "schedule") if api_version.endswith("/v2") else ("schedule", "cron")
-    if names[0] in spec:
-        spec[names[1]] = spec.pop(names[0])
+    for pair in (("cron", "schedule"), ("replicas", "size")):
+        names = pair if api_version.endswith("/v2") else pair[::-1]
+        if names[0] in spec:
+            spec[names[1]] = spec.pop(names[0])
     labels = {**(obj["metadata"].get("labels") or {}), "converted": "yes"}
     metadata = {**obj["metadata"], "labels": labels, "finalizers": ["ignored.example.com/x"]}
     return {**obj, "apiVersion": api_version, "spec": spec, "metadata": metadata}
@@ -29,6 +30,8 @@ class ConversionWebhook:
 
     def __init__(self, folder: Path) -> None:
         self.refusal = ""
+        #: The server puts this into the metadata of what it converts.
+        self.metadata: Obj = {}
         self.seen: list[Obj] = []
         #: The server hangs while this is not set.
         self.answers = threading.Event()
@@ -75,6 +78,8 @@ class ConversionWebhook:
         else:
             response["result"] = {"status": "Success"}
             response["convertedObjects"] = [convert(one, request["desiredAPIVersion"]) for one in request["objects"]]
+            for one in response["convertedObjects"]:
+                one["metadata"] |= self.metadata
         return {"kind": review["kind"], "apiVersion": review["apiVersion"], "response": response}
 
     def __enter__(self) -> Self:

@@ -253,3 +253,16 @@ def test_who_has_applied_a_label_can_drop_it_in_another_version(
     assert (applied.json()["spec"], applied.json()["metadata"].get("annotations")) == ({"schedule": "2"}, None)
     sent = [one for review in hook.seen for one in review["request"]["objects"]]
     assert all(one.keys() & {"spec", "status"} for one in sent), "a webhook would make up values for an empty object"
+
+
+def test_annotations_that_a_webhook_has_emptied_are_no_change(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook
+) -> None:
+    """Webhooks keep in annotations what a version cannot hold, and take it out on the way back."""
+    group = establish(api, converted(hook))
+    body = crontab(group, "a", cron="1")
+    body["metadata"]["labels"] = {"converted": "yes"}
+    created = api.post(collection(group, namespace), json=body).json()
+    hook.metadata = {"annotations": {}}
+    same = api.patch(f"{collection(group, namespace, 'v2')}/a", json={}, headers=MERGE).json()
+    assert same["metadata"] == created["metadata"]

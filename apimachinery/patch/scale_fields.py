@@ -9,45 +9,47 @@ from typing import Any
 
 from apimachinery.patch import fieldset, managed
 from apimachinery.patch.managed import Managers, Owned
+from apimachinery.resources import ResourceInfo
 
 _API_VERSION = "autoscaling/v1"
-_REPLICAS = (fieldset.field("spec"), fieldset.field("replicas"))
+_REPLICAS: fieldset.Node = {"f:spec": {"f:replicas": {}}}
 
 
-def path_of(spec_path: str) -> fieldset.Path:
-    """`.spec.replicas` as the steps of an entry."""
-    return tuple(map(fieldset.field, spec_path.removeprefix(".").split(".")))
+def _replicas(info: ResourceInfo, api_version: str) -> fieldset.Node:
+    """The field with the number of replicas; each version of a custom kind has its own, or none."""
+    if info.custom is None:
+        return _REPLICAS
+    version = info.custom.versions.get(api_version.rpartition("/")[2])
+    found: fieldset.Node = {}
+    if version is not None and version.scale is not None:
+        fieldset.insert(found, tuple(map(fieldset.field, version.scale.spec.removeprefix(".").split("."))))
+    return found
 
 
-def seen(obj: dict[str, Any], path: fieldset.Path) -> list[dict[str, Any]]:
-    """The managedFields entries of `obj`'s Scale; the number of replicas is at `path`."""
+def seen(info: ResourceInfo, obj: dict[str, Any]) -> list[dict[str, Any]]:
+    """The managedFields entries of `obj`'s Scale."""
     owners: Managers = {}
     for manager, owned in managed.read(obj["metadata"].get("managedFields"), trusted=True).items():
-        if path in set(fieldset.paths(owned.fields)):
-            owners[manager] = Owned(_only(_REPLICAS), _API_VERSION, owned.time)
+        if fieldset.intersection(owned.fields, _replicas(info, owned.api_version)):
+            owners[manager] = Owned(_REPLICAS, _API_VERSION, owned.time)
     return managed.write(owners)
 
 
-def taken_over(obj: dict[str, Any], path: fieldset.Path, entries: list[dict[str, Any]], api_version: str) -> None:
+def taken_over(info: ResourceInfo, obj: dict[str, Any], entries: list[dict[str, Any]]) -> None:
     """Replaces the owners of the field in `obj` by those that `entries` of the Scale name.
 
     An entry of the Scale that nobody has touched since `seen` still names the Scale's version, unless it was applied:
     it then counts as a new one, without a time, as upstream has it.
     """
-    mine, managers = _only(path), Managers()
+    managers = Managers()
     known, told = managed.read(obj["metadata"].get("managedFields"), trusted=True), managed.read(entries, trusted=True)
     for manager, owned in known.items():
-        if path not in set(fieldset.paths(owned.fields)) or told.pop(manager, None) is not None:
+        mine = fieldset.intersection(owned.fields, _replicas(info, owned.api_version))
+        if not mine or told.pop(manager, None) is not None:
             managers[manager] = owned
         elif left := fieldset.difference(owned.fields, mine):
             managers[manager] = replace(owned, fields=left)
     for manager, owned in told.items():
-        if _REPLICAS in set(fieldset.paths(owned.fields)):
-            managers[manager] = Owned(mine, api_version, "")
+        if fieldset.intersection(owned.fields, _REPLICAS):
+            managers[manager] = Owned(_replicas(info, info.api_version), info.api_version, "")
     managed.store(obj, managers)
-
-
-def _only(path: fieldset.Path) -> fieldset.Node:
-    root: fieldset.Node = {}
-    fieldset.insert(root, path)
-    return root

@@ -84,13 +84,11 @@ async def _write(
     is_applied: bool = False,
 ) -> None:
     """`wanted`: present Scale -> new one. Who owns the number is decided for the Scale, then copied to the object."""
-    own = info.custom.scale if info.custom else None
-    target, path = exchange.target, scale_fields.path_of(own.spec if own else ".spec.replicas")
-    record = managed.recorder(exchange, core.clock)
+    target, record = exchange.target, managed.recorder(exchange, core.clock)
 
     async def change(old: Obj) -> Obj:
         live = scale_of(info, old)
-        live["metadata"]["managedFields"] = scale_fields.seen(old, path)
+        live["metadata"]["managedFields"] = scale_fields.seen(info, old)
         made = wanted(fresh(live))
         scale = await made if inspect.isawaitable(made) else made
         if not is_applied:
@@ -101,7 +99,7 @@ async def _write(
         set_replicas(info, old, replicas)
         if scale["metadata"].get("resourceVersion"):
             old["metadata"]["resourceVersion"] = scale["metadata"]["resourceVersion"]
-        scale_fields.taken_over(old, path, scale["metadata"].get("managedFields") or [], info.api_version)
+        scale_fields.taken_over(info, old, scale["metadata"].get("managedFields") or [])
         return old
 
     def take(scale: Obj, obj: Obj) -> None:

@@ -266,3 +266,22 @@ def test_annotations_that_a_webhook_has_emptied_are_no_change(
     hook.metadata = {"annotations": {}}
     same = api.patch(f"{collection(group, namespace, 'v2')}/a", json={}, headers=MERGE).json()
     assert same["metadata"] == created["metadata"]
+
+
+def test_scaling_takes_the_number_from_who_has_written_it_in_another_version(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook
+) -> None:
+    made = copy.deepcopy(converted(hook))
+    for one, name in zip(made["spec"]["versions"], ("replicas", "size"), strict=True):
+        one["schema"]["openAPIV3Schema"]["properties"]["spec"]["properties"][name] = {"type": "integer"}
+        one["subresources"]["scale"]["specReplicasPath"] = f".spec.{name}"
+    group = establish(api, made)
+    old, new = (f"{collection(group, namespace, version)}/a" for version in SPECS)
+    body = crontab(group, "a", replicas=1)
+    assert api.patch(f"{old}?fieldManager=m", json=body, headers=APPLY).status_code == 201
+    scaled = api.patch(f"{new}/scale?fieldManager=scaler", json={"spec": {"replicas": 5}}, headers=MERGE)
+    assert scaled.status_code == 200, scaled.text
+    entries = api.get(old).json()["metadata"]["managedFields"]
+    owned = {one["manager"]: list(one["fieldsV1"]["f:spec"]) for one in entries}
+    assert owned == {"m": ["f:cron"], "scaler": ["f:size"]}
+    assert api.patch(f"{old}?fieldManager=m", json=body, headers=APPLY).status_code == 409

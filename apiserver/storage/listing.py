@@ -94,24 +94,23 @@ class Lister:
         self._feed = feed
 
     async def list(self, cache: ResourceCache, query: ListQuery) -> Page:
+        after, revision = "", query.revision
+        exact = revision if query.match == EXACT or (not query.match and query.limit) else None
         if query.token is not None:
-            return await self._continue(cache, query, query.token)
-        if query.revision is None:
+            after = query.token.start.removesuffix("\0")
+            if query.namespace and not after.startswith(f"{query.namespace}/"):
+                after = f"{query.namespace}/{after}"
+            revision = exact = query.token.revision if query.token.revision > 0 else None
+        if not cache.loaded:  # it waits for a conversion webhook, maybe for objects that this list does not need
+            await self._feed.reached(revision or 0)
+            return await self._stored(cache, query, after, exact or await self._feed.fresh())
+        if exact:
+            return await self._exact(cache, query, after, exact)
+        if revision is None:
             await self._feed.fresh(cache)
-        elif query.match == EXACT or (not query.match and query.limit and query.revision):
-            return await self._exact(cache, query, "", query.revision)
-        elif query.revision:
-            await self._feed.reached(query.revision, cache)
-        return page(cache, query, "", cache.at(self._feed.revision))
-
-    async def _continue(self, cache: ResourceCache, query: ListQuery, token: Token) -> Page:
-        after = token.start.removesuffix("\0")
-        if query.namespace and not after.startswith(f"{query.namespace}/"):
-            after = f"{query.namespace}/{after}"
-        if token.revision < 0:
-            await self._feed.fresh(cache)
-            return page(cache, query, after, cache.at(self._feed.revision))
-        return await self._exact(cache, query, after, token.revision)
+        elif revision:
+            await self._feed.reached(revision, cache)
+        return page(cache, query, after, cache.at(self._feed.revision))
 
     async def _exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
         """Reads this revision from the cache if that still shows it, otherwise from the store.
@@ -131,7 +130,7 @@ class Lister:
         return await self._stored(cache, query, after, revision)
 
     async def _stored(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
-        """Reads a past revision from the store itself."""
+        """Reads a revision from the store itself."""
         start, end = _bounds(cache.prefix, query, after)
         found: list[CacheEntry] = []
         step = max(query.limit, 500) if query.matches else (query.limit or 500)

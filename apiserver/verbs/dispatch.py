@@ -133,8 +133,9 @@ async def custom(core: Core, exchange: Exchange, info: ResourceInfo, definition:
     if definition.deprecation:
         exchange.warnings.append(definition.deprecation)
         deprecated.add((target.group, target.version, target.resource, target.subresource))
-    # A webhook may fail or hang for some object; requests for a single one can do with the store.
-    if definition.convert is None or target.verb in ("list", "watch", "deletecollection"):
+    # A webhook may fail or hang for some object; requests for a single one or a namespace can do with the store.
+    needs_cache = ("watch",) if target.namespace else ("watch", "list", "deletecollection")
+    if definition.convert is None or target.verb in needs_cache:
         await core.feed.prepared(info)
 
 

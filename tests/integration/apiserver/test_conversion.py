@@ -285,3 +285,26 @@ def test_scaling_takes_the_number_from_who_has_written_it_in_another_version(
     owned = {one["manager"]: list(one["fieldsV1"]["f:spec"]) for one in entries}
     assert owned == {"m": ["f:cron"], "scaler": ["f:size"]}
     assert api.patch(f"{old}?fieldManager=m", json=body, headers=APPLY).status_code == 409
+
+
+@pytest.mark.parametrize("hangs", [False, True])
+def test_an_object_that_cannot_be_converted_hinders_no_list_of_another_namespace(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook, hangs: bool
+) -> None:
+    """Otherwise no namespace could be deleted while an operator is down."""
+    made = converted(hook)
+    group = establish(api, made)
+    assert api.post(collection(group, "default"), json=crontab(group, "old", cron="1")).status_code == 201
+    hook.refusal = "no way"
+    if hangs:
+        hook.answers.clear()
+    store_as_v2(api, made, "v1", "v2")
+    new = collection(group, namespace, "v2")
+    for name in "ab":
+        assert api.post(new, json={**crontab(group, name, "v2"), "spec": {}}).status_code == 201
+    first = api.get(f"{new}?limit=1")
+    assert first.status_code == 200, first.text
+    deleted = api.delete(new)
+    rest = api.get(new, params={"continue": first.json()["metadata"]["continue"]})
+    pages = [[one["metadata"]["name"] for one in page.json()["items"]] for page in (first, rest, deleted, api.get(new))]
+    assert pages == [["a"], ["b"], ["a", "b"], []]

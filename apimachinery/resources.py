@@ -1,16 +1,20 @@
 """Describes a resource: its names, verbs and storage keys, and what is special about its kind."""
 
+from __future__ import annotations
+
 import base64
 import hashlib
+from collections.abc import Callable, Coroutine, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Protocol
 
 from apimachinery import Obj
 from apimachinery.gvk import GroupVersionKind, join_api_version
 from apimachinery.kind import Kind
 
 if TYPE_CHECKING:
-    from apimachinery.custom import CustomKind
+    from apimachinery.scale_paths import ScalePaths
+    from apimachinery.schema.nodes import Field, Findings
 
 #: In alphabetical order, as in discovery; `proxy` stands for the HTTP methods of a connection.
 VERB_SETS = {
@@ -28,6 +32,7 @@ VERB_SETS = {
 }
 STORAGE_ROOT = "/registry"
 PLAIN = Kind()
+Convert = Callable[[Sequence[Obj]], Coroutine[Any, Any, list[Obj]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,10 +70,10 @@ class ResourceInfo:
     storage_version: str = ""
     etcd_prefix: str = ""
     #: The definition of a custom resource; None for built-in ones.
-    custom: "CustomKind | None" = None
+    custom: CustomKind | None = None
     strategy: Kind = PLAIN
     #: For an alpha or beta version of a stable kind: the version as which its objects are admitted and judged.
-    stable: "ResourceInfo | None" = None
+    stable: ResourceInfo | None = None
     api_version: str = field(init=False)
     group_resource: str = field(init=False)
     storage_api_version: str = field(init=False)
@@ -124,3 +129,42 @@ class ResourceInfo:
         """The storage key of an object; without a name, the prefix of the collection, ending with a slash."""
         middle = f"/{namespace}" if self.namespaced and namespace else ""
         return f"{self.etcd_prefix}{middle}/{name}"
+
+
+class CustomKind(Protocol):
+    """A custom kind for code that handles its objects; `kinds/custom/version.py` implements it."""
+
+    @property
+    def api_version(self) -> str: ...
+    @property
+    def group(self) -> str: ...
+    @property
+    def kind(self) -> str: ...
+    @property
+    def name(self) -> str: ...
+    @property
+    def digest(self) -> str: ...
+    @property
+    def columns(self) -> list[Obj]: ...
+    @property
+    def selectable(self) -> tuple[str, ...]: ...
+    @property
+    def deprecation(self) -> str: ...
+    @property
+    def scale(self) -> ScalePaths | None: ...
+    @property
+    def keep_unknown(self) -> bool: ...
+    @property
+    def versions(self) -> Mapping[str, CustomKind]: ...
+    @property
+    def resources(self) -> Sequence[ResourceInfo]: ...
+    @property
+    def terminating(self) -> bool: ...
+    @property
+    def convert(self) -> Convert | None: ...
+    def raw_schema(self) -> Obj | None: ...
+    @property
+    def typed(self) -> Field: ...
+    def prune(self, obj: Obj, findings: Findings | None = None) -> Obj: ...
+    def read(self, stored: Obj) -> Obj: ...
+    def renamed(self, obj: Obj) -> Obj: ...

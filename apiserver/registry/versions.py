@@ -10,20 +10,17 @@ from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from functools import lru_cache, partial
-from typing import TYPE_CHECKING, TypeVar
+from typing import TypeVar
 
 import orjson
 
 from apimachinery import Obj
-from apimachinery.resources import ResourceInfo
+from apimachinery.resources import Convert, CustomKind, ResourceInfo
 from apimachinery.schema.nodes import DecodeError
 from apiserver.aside import aside
 from apiserver.encryption.store import UNREADABLE
 from apiserver.storage import encoding
 from apiserver.storage.cache import LOST, CacheEntry
-
-if TYPE_CHECKING:
-    from apimachinery.custom import Convert, CustomKind
 
 T = TypeVar("T")
 
@@ -82,7 +79,7 @@ def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int =
         return aside(partial(decide, info), size)
     loop = asyncio.get_running_loop()
 
-    def waited(convert: "Convert", obj: Obj) -> Obj:
+    def waited(convert: Convert, obj: Obj) -> Obj:
         if len(obj) == 2:  # an apply also converts parts of objects: this one has only its kind and version
             return obj
         return asyncio.run_coroutine_threadsafe(convert([{"metadata": {}, **obj}]), loop).result()[0]
@@ -93,7 +90,7 @@ def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int =
     return loop.run_in_executor(_threads(info.etcd_prefix), decide, able)
 
 
-def lost(kind: "CustomKind", obj: Obj) -> bytes:
+def lost(kind: CustomKind, obj: Obj) -> bytes:
     """What stands in a cache for an object of a version that its definition no longer has; b"" if it has it.
 
     As upstream, requests for it fail: a migration that was forgotten must show.
@@ -103,7 +100,7 @@ def lost(kind: "CustomKind", obj: Obj) -> bytes:
     return b"" if known else UNREADABLE + f"{LOST}{version}".encode()
 
 
-def prepare(kind: "CustomKind", value: bytes) -> bytes:
+def prepare(kind: CustomKind, value: bytes) -> bytes:
     """A stored value with today's defaults and pruning of its version."""
     was = orjson.loads(value)
     if gone := lost(kind, was):

@@ -4,9 +4,8 @@ import logging
 from collections.abc import Awaitable, Callable
 
 from apimachinery import errors
-from apimachinery.custom import CustomKind
 from apimachinery.errors import StatusError
-from apimachinery.resources import ResourceInfo
+from apimachinery.resources import CustomKind, ResourceInfo
 from apiserver.request.exchange import Exchange
 from apiserver.request.head import RequestTarget, Route
 from apiserver.request.metrics import deprecated

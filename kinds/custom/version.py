@@ -5,10 +5,9 @@ from functools import cached_property
 from typing import Any
 
 from apimachinery import Obj, names
-from apimachinery.custom import Convert
 from apimachinery.fields import ErrorKind, Errors, FieldError, Path, invalid, quote
 from apimachinery.kind import BY_AUTHORS, EVERY_FIELD, Kind, Rules
-from apimachinery.resources import ResourceInfo
+from apimachinery.resources import Convert, ResourceInfo
 from apimachinery.scale_paths import ScalePaths
 from apimachinery.schema.nodes import Field, Findings
 from kinds.custom import lists, types

@@ -31,6 +31,8 @@ PODS = "/api/v1/pods"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 #: The most writes at the same time.
 AT_ONCE = 32
+#: The longest pause before a failed write is repeated.
+RETRY_SECONDS = 10.0
 NODE_NETWORK, POD_NETWORK = "10.1.0.0", "10.244.0.0"
 
 
@@ -114,13 +116,13 @@ class Players:
 
     async def _renew(self, name: str) -> None:
         lease = new_lease(name, self._clock.now())
-        if not await self._write(self._client.patch, f"{LEASES}/{name}", lease, MERGE):
-            await self._write(self._client.create, LEASES, lease)  # somebody has deleted it
+        if not await self._write(self._client.patch, f"{LEASES}/{name}", lease, MERGE, once=True):
+            await self._write(self._client.create, LEASES, lease, once=True)  # somebody has deleted it
         node = self._nodes.get(name)
         if node is not None and any(one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions):
             # The node controller has given up the node and called its pods unready: the node says how they are.
             status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
-            await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status)
+            await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status, once=True)
             for life in self._lives.values():
                 if life.pod.spec.nodeName == name:
                     life.since.pop("Ready", None)
@@ -267,16 +269,25 @@ class Players:
         while pod.spec.nodeName in self._silent:
             await self._clock.sleep(self._beat_seconds)
 
-    async def _write(self, request: Callable[..., Awaitable[Any]], path: str, *arguments: Any) -> bool:
-        """Returns False if it is refused, which is normal for an object that has just gone."""
-        async with self._slots:
+    async def _write(
+        self, request: Callable[..., Awaitable[Any]], path: str, *arguments: Any, once: bool = False
+    ) -> bool:
+        """Returns False if the object has gone, or is not what it was. After other failures it tries again, as a
+        kubelet does: a webhook may be down. What each beat repeats anyway is tried `once`.
+        """
+        for attempt in count():
             try:
-                await request(path, *arguments)
+                async with self._slots:
+                    await request(path, *arguments)
+                return True
             except failures() as error:
-                if not (isinstance(error, StatusError) and error.code in (404, 409)):
+                code = error.code if isinstance(error, StatusError) else 0
+                if not attempt and code not in (404, 409):
                     log.warning("%s: %s", path, error)
-                return False
-        return True
+                if once or code in (404, 409, 422):
+                    break
+            await self._clock.sleep(min(attempt + 1, RETRY_SECONDS))
+        return False
 
 
 def conditions(at: str) -> list[Obj]:

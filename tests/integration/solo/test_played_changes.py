@@ -166,3 +166,23 @@ def test_the_answer_to_an_interrupted_call_is_not_given_to_the_next(
         with pytest.raises(KeyboardInterrupt):
             cluster.get("namespace/default")
     assert (cluster.get("node/node-1") or {})["kind"] == "Node"
+
+
+def test_pods_go_on_when_a_webhook_that_was_down_is_gone(cluster: Cluster) -> None:
+    """As while the operator under test is restarted."""
+    cluster.create(pod("old"))
+    cluster.wait("pod/old", "Ready")
+    rules = [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["pods/status"]}]
+    rules.append({**rules[0], "operations": ["DELETE"], "resources": ["pods"]})
+    hook = {"name": "down.example.org", "clientConfig": {"url": "https://127.0.0.1:1/"}, "rules": rules}
+    last = "request.operation != 'DELETE' || has(oldObject.metadata.deletionTimestamp)"
+    more = {"sideEffects": "None", "admissionReviewVersions": ["v1"]}
+    hooks = [{**hook, **more, "matchConditions": [{"name": "last", "expression": last}]}]
+    kind = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration"}
+    cluster.create({**kind, "metadata": {"name": "down"}, "webhooks": hooks})
+    cluster.create(pod("new"))
+    cluster.delete("pod/old")
+    assert (phase(cluster, "pod/new"), phase(cluster, "pod/old")) == ("Pending", "Running")
+    cluster.delete("validatingwebhookconfiguration/down")
+    cluster.advance(seconds=20)
+    assert (phase(cluster, "pod/new"), cluster.get("pod/old")) == ("Running", None)

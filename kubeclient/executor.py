@@ -52,9 +52,10 @@ class Executor:
         """Returns when the caches show all writes for this key, or PATIENCE is over. Raises `failures()`."""
         if key in self._doubts:
             for path, labels in self._doubts[key][1]:
-                listed = await self._client.get_bytes(path, {"labelSelector": labels}, METADATA_LIST)
-                for one in msgspec.json.decode(listed)["items"] or ():
-                    self._expect_version(key, path, one)
+                with tolerate(400, 403, 404):  # asking again would hold up this key for ever
+                    listed = await self._client.get_bytes(path, {"labelSelector": labels}, METADATA_LIST)
+                    for one in msgspec.json.decode(listed)["items"] or ():
+                        self._expect_version(key, path, one)
             del self._doubts[key]
         waits = [(informer, seen) for informer, seen in self._unseen.pop(key, ()) if not seen()]
         if not waits:

@@ -67,3 +67,11 @@ async def test_an_object_with_a_generated_name_is_made_once(error: Exception, is
     assert len(api.objects) == 1
     running.cancel()
     await asyncio.gather(running, return_exceptions=True)
+
+
+async def test_a_controller_goes_on_that_may_not_list_what_it_makes(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def refuse(*_: object) -> bytes:
+        raise errors.bad_request("no such labels")
+
+    monkeypatch.setattr("kubeclient.rest.RestClient.get_bytes", refuse)
+    await test_an_object_with_a_generated_name_is_made_once(errors.internal("not stored"), is_stored=False)

@@ -233,8 +233,9 @@ async def _all(pieces: Iterator[bytes]) -> list[bytes]:
 def as_yaml(data: bytes) -> bytes:
     import yaml  # few clients ask for it
 
-    dumper = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
-    text: str = yaml.dump(orjson.loads(data), Dumper=dumper, default_flow_style=False, allow_unicode=True)
+    from apimachinery.schema.yaml_body import Dumper
+
+    text: str = yaml.dump(orjson.loads(data), Dumper=Dumper, default_flow_style=False, allow_unicode=True)
     return text.encode()
 
 

@@ -119,6 +119,10 @@ def test_rows_and_bare_metadata(transform: str) -> None:
     assert body["kind"] == transform
 
 
+def test_texts_in_yaml_stay_texts_for_go() -> None:
+    assert as_yaml(b'{"answer": "n", "code": "089", "size": "1e3"}') == b"answer: 'n'\ncode: '089'\nsize: '1e3'\n"
+
+
 async def test_yaml_and_protobuf() -> None:
     page = page_of(7)
     body = await Asked(accept=YAML).list(page)

@@ -142,7 +142,7 @@ class StatusPublisher:
                     self._accepted, delay = answer, FIRST_DELAY
                 except failures() as error:
                     code = error.code if isinstance(error, StatusError) else 0
-                    if self._uid and code in (403, 404, 409) and await self._is_gone():
+                    if self._uid and code in (404, 409) and await self._is_gone():  # a 403 may pass
                         self.gone = True
                     elif not self._uid and code == 404:
                         await self._clock.sleep(MIRROR_DELAY)

@@ -144,3 +144,19 @@ async def test_a_file_system_that_times_out_is_named_and_not_asked_again_at_once
     assert "Connection timed out" in caplog.text
     monkeypatch.undo()
     await bench.until(lambda: bench.phase(path) == "Running")
+
+
+async def test_a_pod_is_not_taken_for_gone_because_its_node_has_no_rights_for_a_moment(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    api, clock = FakeApi(), ManualClock()
+    path = api.pod("web", {"containers": []})
+    publisher = StatusPublisher(api, clock, from_object(api.objects[path]))
+    for verb in ("patch", "get"):
+        monkeypatch.setattr(api, verb, AsyncMock(side_effect=StatusError(403, "Forbidden", "an authorizer denies it")))
+    publisher.publish({"phase": "Running"})
+    await settled()
+    monkeypatch.undo()
+    clock.advance(MAX_DELAY)
+    await settled()
+    assert api.status(path) == {"phase": "Running"}

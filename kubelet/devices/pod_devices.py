@@ -198,8 +198,8 @@ class PodDevices:
         if resource == CPU:
             own = self.cpus.choose((self.cpus.healthy & self._shared()) | free_again, count, near)
             self._allocated[key] = Allocated(pod.uid, container.name, CPU, {NOWHERE: sorted(own)}, b"")
-            await self.save()
             self._changed(None)
+            await self.save()
             return own
         plugin = self.plugins.by_resource[resource]
         if not plugin.healthy:
@@ -246,6 +246,7 @@ class PodDevices:
         """What the container needs to use its devices; called before each of its starts. Raises DeviceError."""
         needs = api.ContainerAllocateResponse()
         for resource, _ in self._wanted(pod, container):
+            await self.save()  # it may have failed at admission, and the next kubelet would give them to others
             if resource == CPU:
                 await self.allocate(pod)  # if the pod is older than the policy
                 continue
@@ -280,10 +281,10 @@ class PodDevices:
     async def _forget(self, keys: Collection[tuple[str, str, str]]) -> None:
         for key in keys:
             self._allocated.pop(key, None)
-        if keys:
-            await self.save()
         if any(resource == CPU for _, _, resource in keys):
             self._changed(None)
+        if keys:
+            await self.save()
 
     async def release_unknown(self, pods: Collection[str]) -> None:
         """Releases what pods had that are gone. `pods` has the uids of all others."""

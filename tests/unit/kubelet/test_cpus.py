@@ -1,9 +1,11 @@
 """Containers that have CPUs for themselves."""
 
+import errno
 import json
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
@@ -16,6 +18,7 @@ from kubelet.devices.topology import Topology
 from skiff_pb.podresources import v1_pb2 as told
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.test_settings import settings
+from tests.unit.kubelet.turns import settled
 
 CASES = json.loads(Path(__file__).with_name("cpu_cases.json").read_text())
 #: A socket with four cores of two threads.
@@ -163,3 +166,32 @@ async def test_whole_cpus_cannot_be_resized(static: Bench) -> None:
     (pending,) = [c for c in static.api.status(path)["conditions"] if c["type"] == "PodResizePending"]
     assert pending["message"] == 'Resize is infeasible for Guaranteed Pods alongside CPU Manager policy "static"'
     assert pending["reason"] == "Infeasible"
+
+
+async def test_what_a_pod_gets_while_the_disk_is_full_is_written_down_later(
+    static: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Otherwise the next kubelet gives the same CPUs or devices to another pod."""
+    full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
+    monkeypatch.setattr("kubelet.devices.pod_devices.write_private", full)
+    alone = pod(static, "alone", "2")
+    await settled()
+    assert 0 < full.call_count < 5, "it waits between attempts"
+    monkeypatch.undo()
+    await static.until(lambda: static.phase(alone) == "Running")
+    use(static, static.agent.settings.cpus)
+    assert static.agent.devices.cpus_of("uid-alone", "alone") == ["1", "5"]
+
+
+async def test_others_get_back_the_cpus_of_a_pod_that_ends_while_the_disk_is_full(
+    static: Bench, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    paths = pod(static, "shared", "1500m"), pod(static, "alone", "2")
+    await static.until(lambda: all(static.phase(one) == "Running" for one in paths))
+    await static.until(lambda: limits(static, "shared")[0] == "0,2,3,4,6,7")
+    full = Mock(side_effect=OSError(errno.ENOSPC, "No space left on device"))
+    monkeypatch.setattr("kubelet.devices.pod_devices.write_private", full)
+    static.api.delete_pod(paths[1])
+    await settled()
+    assert full.called
+    assert limits(static, "shared")[0] == "0,1,2,3,4,5,6,7"

@@ -44,6 +44,8 @@ class NodeKeeper:
         self._extended: dict[str, str] = {}
         self._cidrs: tuple[str, ...] = ()
         self._prepared: tuple[str, ...] = ()
+        #: The ranges that the runtime has taken; until then, `keep_network` offers them again.
+        self._given = ""
         self._is_cordoned = False
         #: The apiserver has not been asked yet whether this is the Node whose range the runtime has.
         self._is_unsure = False
@@ -108,11 +110,11 @@ class NodeKeeper:
         settings = self._settings
         cluster = [c for c in settings.cluster_cidr.split(",") if c]
         await network.prepare(cidrs, settings.cni_conf_dir, settings.root / "cni", cluster)
-        if self._prepared == tuple(cidrs):
-            return
         self._prepared = tuple(cidrs)
         try:
-            await self._runtime.set_pod_cidr(",".join(cidrs))
+            if self._given != (text := ",".join(cidrs)):
+                await self._runtime.set_pod_cidr(text)
+                self._given = text
         except RuntimeFailure as failure:
             log.debug("the runtime takes no podCIDR: %s", failure)
 

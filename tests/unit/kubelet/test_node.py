@@ -428,3 +428,18 @@ def test_a_machine_knows_whether_its_root_is_the_hosts(tmp_path: Path, users: st
     (tmp_path / "self").mkdir()
     (tmp_path / "self/uid_map").write_text(users)
     assert read_machine(tmp_path, tmp_path, tmp_path).in_user_namespace is is_inside
+
+
+async def test_a_runtime_that_was_away_is_told_the_range_later(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """containerd can make its network configuration from it, and has none until then."""
+    monkeypatch.setattr(network, "prepare", AsyncMock())
+    bench = Bench(tmp_path)
+    bench.api.put("/api/v1/nodes/node-1", {"metadata": {"name": "node-1"}, "spec": {"podCIDR": "10.244.1.0/24"}})
+    bench.runtime.fail["set_pod_cidr"] = "down"
+    tasks = [spawn(work, "keeper") for work in (bench.keeper.run(), bench.keeper.keep_network())]
+    await bench.settle()
+    bench.runtime.fail.clear()
+    await bench.settle(70.0)
+    for task in tasks:
+        task.cancel()
+    assert bench.runtime.calls.count("set_pod_cidr 10.244.1.0/24") == 2

@@ -114,5 +114,5 @@ class ServingCertificate:
             pair = await _until_obtained(
                 lambda: obtain(api, clock, serving_wish(node, ips())), clock, "server", SERVER_RETRY
             )
-            await asyncio.to_thread(certificate_files.write, path, pair)
             await asyncio.to_thread(pair.write, self.certificate, self.key)
+            await asyncio.to_thread(certificate_files.write, path, pair)  # last, since this file says that it is done

@@ -215,3 +215,21 @@ async def test_a_node_whose_certificate_has_ended_asks_with_its_token_again(
         await rotate_client(settings, refusing, clock, seeded(1), AsyncMock(side_effect=EOFError))
     assert clock.now() >= NOW + 10 * 86400, "the token is not used before"
     assert certificate_files.read(pem, clock.now()) is not None
+
+
+async def test_a_renewed_serving_certificate_that_could_not_be_written_is_not_taken_for_done(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The server would show the old one beyond its end."""
+    clock = QuickClock(NOW)
+    pair = CertificateAuthority.create("ca", clock=clock).issue("n", ips=["192.0.2.1"], usages=Usage.SERVER, days=10)
+    serving = ServingCertificate(KubeletSettings("n", cert_dir=tmp_path, rotate_server_certificates=True), clock)
+    monkeypatch.setattr("kubelet.credentials.bootstrap.obtain", AsyncMock(return_value=pair))
+    monkeypatch.setattr(clock, "sleep", AsyncMock(side_effect=EOFError))
+    serving.key.mkdir()  # as on a full disk, the file cannot be written
+    with pytest.raises(IsADirectoryError):
+        await serving.rotate(Signer(clock), seeded(1), lambda: ["192.0.2.1"])
+    serving.key.rmdir()
+    with pytest.raises(EOFError):  # it is begun again, and waits for the next renewal
+        await serving.rotate(Signer(clock), seeded(1), lambda: ["192.0.2.1"])
+    assert serving.certificate.read_bytes() == pair.certificate

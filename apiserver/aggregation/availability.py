@@ -100,9 +100,11 @@ class Availability:
                     if one.name not in self._checking and self._is_due(one):
                         self._checking.add(one.name)
                         checks.create_task(self._check(one))
-                for name in self._backends.turned_local():
+                for name in (local := self._backends.turned_local()):
                     await self._write(name, LOCAL)
                 due = [seen.due for name, seen in self._seen.items() if name not in self._checking]
+                if local:  # a write may have failed
+                    due.append(self._clock.monotonic() + FIRST_RETRY_SECONDS)
                 with suppress(TimeoutError):
                     async with asyncio.timeout(min(due) - self._clock.monotonic() if due else None):
                         await self._backends.touched.wait()

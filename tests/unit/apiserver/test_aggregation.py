@@ -7,13 +7,14 @@ from collections.abc import Callable, MutableMapping
 from dataclasses import replace
 from functools import partial
 from typing import Any
+from unittest.mock import AsyncMock
 
 import httpx
 import pytest
 
-from apimachinery import Obj
+from apimachinery import Obj, errors
 from apiserver.aggregation import backends as registration
-from apiserver.aggregation.availability import PASSED, Availability, available, unreachable
+from apiserver.aggregation.availability import LOCAL, PASSED, Availability, available, unreachable
 from apiserver.aggregation.backends import AggregatedServer, Backends, backend_of
 from apiserver.aggregation.documents import STALE, RemoteDiscovery, RemoteOpenApi, added
 from apiserver.aggregation.forwarding import BackendTransport, Forwarder, escaped, identity
@@ -249,6 +250,22 @@ async def test_a_server_that_hangs_does_not_delay_the_check_of_another() -> None
         await turns()
     running.cancel()
     assert [one["spec"]["group"] for one in objects.list(registration.APISERVICES) if one["status"]] == ["g.example"]
+
+
+async def test_an_api_that_has_become_local_says_so_though_the_first_write_fails(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("apiserver.aggregation.availability.FIRST_RETRY_SECONDS", 0.0)
+    objects, down = MemoryObjects(), available("False", "ServiceNotFound", "")
+    stored(objects, {**api_service(service=None), "status": {"conditions": [down]}})
+    running = asyncio.ensure_future(Availability(objects, Backends(objects), Recorded(), objects.clock).run())
+    with monkeypatch.context() as outage:
+        outage.setattr(objects, "update_raw", AsyncMock(side_effect=errors.internal("the store does not answer")))
+        await turns()
+    await turns()
+    running.cancel()
+    (found,) = objects.list(registration.APISERVICES)
+    assert found["status"]["conditions"][0].items() >= LOCAL.items()
 
 
 async def test_a_server_that_hangs_does_not_delay_the_discovery_of_another() -> None:

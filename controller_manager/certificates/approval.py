@@ -9,7 +9,6 @@ import logging
 from ipaddress import ip_address
 
 from apimachinery import Obj, timestamps
-from apimachinery.errors import StatusError
 from controller_manager.certificates import subjects
 from controller_manager.views import CertificateSigningRequest, Endpoints, Node, Service, is_true
 from kubeclient.informer import Informers
@@ -108,10 +107,8 @@ class ApprovalController(Syncer):
 
     async def _serving_refusal(self, subject: subjects.Subject, name: str) -> str:
         """ "" if the node requests only its own names."""
-        try:
-            return self._names.refusal(subject, await self._client.get(f"/api/v1/nodes/{name}"))
-        except StatusError as error:
-            return error.message
+        node = await self._client.find(f"/api/v1/nodes/{name}")
+        return self._names.refusal(subject, node) if node is not None else f"there is no node {name}"
 
 
 #: Nodes cannot set this label themselves.

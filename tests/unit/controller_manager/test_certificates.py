@@ -314,3 +314,16 @@ async def test_a_decision_is_not_written_into_a_later_request_of_the_same_name(i
     informers.of(approval.COLLECTION, CertificateSigningRequest).apply(WatchEvent("ADDED", msgspec.json.encode(judged)))
     with pytest.raises(StatusError, match="has been modified"):
         await controller.sync("c", 0.0)
+
+
+async def test_a_serving_request_is_left_to_people_if_its_node_is_missing_but_not_if_it_cannot_be_read() -> None:
+    caches, api = Caches(), MemoryApi()
+    controller = ApprovalController(caches.informers, api.client())
+    body = request("system:node:n1", ["system:nodes"], ["n1"])
+    found = csr(body, approval.KUBELET_SERVING_SIGNER, SERVING, "system:node:n1")
+    event = WatchEvent("ADDED", msgspec.json.encode(found))
+    caches.informers.of(approval.COLLECTION, CertificateSigningRequest).apply(event)
+    assert await controller.sync("c", approval.SERVING_PATIENCE_SECONDS) is None
+    api.refuse.append(StatusError(500, "InternalError", "the store does not answer"))
+    with pytest.raises(StatusError, match="the store does not answer"):  # so the runner tries again
+        await controller.sync("c", approval.SERVING_PATIENCE_SECONDS)

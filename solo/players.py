@@ -234,8 +234,9 @@ class Players:
             if life.phase == "Pending" and (is_local or life.known):  # what is known may be of an earlier image
                 try:
                     life.known = await toolbox.behaviour(self._client, life.pod.metadata.path(PODS))
-                except failures():
-                    return  # the pod has just gone
+                except failures():  # if the pod has gone, the watch ends this task
+                    due = RETRY_SECONDS
+                    continue
             due = life.go_on(self.script(life.pod), self._clock.now())
             if not life.state or not await self._report(life):  # without a state, nobody has done anything for it
                 return

@@ -374,6 +374,12 @@ class Node(Struct, frozen=True):
         """Whether it is Ready and stays in the cluster."""
         return is_true(self.status.conditions, "Ready") and self.metadata.deletionTimestamp is None
 
+    @property
+    def is_silent(self) -> bool:
+        """Whether its kubelet has been silent for too long."""
+        ready = condition(self.status.conditions, "Ready")
+        return ready is not None and ready.status == "Unknown"
+
 
 class LeaseSpec(Struct, frozen=True):
     renewTime: str | None = None

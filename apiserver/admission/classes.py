@@ -15,11 +15,11 @@ from apimachinery.resources import ResourceInfo
 from apiserver.admission.chain import CORE, PODS, Plugin, refuse
 from apiserver.admission.tolerations import merge, tolerations_of
 from apiserver.ports import AdmissionRequest, Operation
+from kinds.core.persistent_volume import CLASS_ANNOTATION, class_of
 from kinds.podspec.resources import amounts
 from kinds.resources import require
 from kinds.storage.classes import DEFAULT_MARKS, newest_default
 
-CLAIM_CLASS_BETA = "volume.beta.kubernetes.io/storage-class"
 FINALIZERS: Mapping[tuple[str, str], str] = {
     (CORE, "persistentvolumes"): "kubernetes.io/pv-protection",
     (CORE, "persistentvolumeclaims"): "kubernetes.io/pvc-protection",
@@ -49,7 +49,7 @@ class _DefaultClass(Plugin):
 
 class DefaultStorageClass(_DefaultClass):
     handles = frozenset({(CORE, "persistentvolumeclaims")})
-    field, annotation, classes, marks = "storageClassName", CLAIM_CLASS_BETA, STORAGE_CLASSES, DEFAULT_MARKS
+    field, annotation, classes, marks = "storageClassName", CLASS_ANNOTATION, STORAGE_CLASSES, DEFAULT_MARKS
 
 
 class DefaultIngressClass(_DefaultClass):
@@ -82,19 +82,14 @@ class PersistentVolumeClaimResize(Plugin):
             return
         if (request.old.get("status") or {}).get("phase") != "Bound":
             raise refuse(request, "Only bound persistent volume claims can be expanded")
-        name = _class_of(request.new)
-        stored = self._objects.get(STORAGE_CLASSES, "", name) if name and name == _class_of(request.old) else None
+        name = class_of(request.new)
+        stored = self._objects.get(STORAGE_CLASSES, "", name) if name and name == class_of(request.old) else None
         if stored is None or not stored.get("allowVolumeExpansion"):
             raise refuse(
                 request,
                 "only dynamically provisioned pvc can be resized and "
                 "the storageclass that provisions the pvc must support resize",
             )
-
-
-def _class_of(claim: Obj) -> str:
-    annotations = claim["metadata"].get("annotations") or {}
-    return str(annotations.get(CLAIM_CLASS_BETA) or claim["spec"].get("storageClassName") or "")
 
 
 #: Used by the control plane's own pods.

@@ -14,14 +14,13 @@ from apiserver.ports import User
 from apiserver.proxy import forward
 from apiserver.proxy.forward import HOP, forwarded, join, while_present
 from apiserver.proxy.target import DIAL_SECONDS, ProxyTarget, TlsClients
-from apiserver.request.exchange import Exchange
+from apiserver.request.exchange import TEXT, Exchange
 from apiserver.request.head import uri_of
 from apiserver.webhooks.services import Address, ServiceResolver, describe
 from component_base import server_trust
 from component_base.late_httpx import httpx
 from serving.client_certificates import HeaderNames
 
-TEXT = "text/plain; charset=utf-8"
 _OPTIONS = [(b"x-content-type-options", b"nosniff")]
 
 

@@ -13,28 +13,21 @@ from apimachinery import Obj, errors
 from apimachinery.integers import int64
 from apiserver import destinations
 from apiserver.ports import Objects
-from apiserver.webhooks.services import describe, port_name
-from component_base import hosts, server_trust
+from apiserver.webhooks.services import Address, describe, port_name
+from component_base import server_trust
 from component_base.late_httpx import httpx
 from component_base.rng import Rng
 from kinds.resources import require
 
 
 @dataclass(frozen=True, slots=True)
-class ProxyTarget:
+class ProxyTarget(Address):
     """`is_kubelet`: connect with mutual TLS as to a kubelet."""
 
-    host: str
-    port: int
     scheme: str = "https"
     is_kubelet: bool = False
     verify: bool = True
     path: str = field(default="")
-
-    @property
-    def authority(self) -> str:
-        """host:port, as in a URL and a Host header."""
-        return hosts.authority(self.host, self.port)
 
     def why(self, error: Exception) -> str:
         """Why the connection failed, in upstream's words."""

@@ -84,7 +84,7 @@ class NodeLifecycleController(Controller):
                 return
             if self._is_renewed(name, new.spec.renewTime):
                 node = self._nodes.get(name)
-                if node is not None and self._is_silenced(node):
+                if node is not None and node.is_silent:
                     enqueue(name)
 
         self._leases.add_handler(on_lease)
@@ -100,7 +100,7 @@ class NodeLifecycleController(Controller):
 
     async def prepare(self, key: str) -> None:
         node = self._nodes.get(key)
-        if self._client is None or node is None or self._is_silenced(node) or (left := self._time_left(node)) > 0:
+        if self._client is None or node is None or node.is_silent or (left := self._time_left(node)) > 0:
             return
         if left < -self._grace / 2:  # it is noticed so late if this process was paused, and nodes may have been, too
             self._heard[key].at = self._clock.monotonic()
@@ -108,11 +108,6 @@ class NodeLifecycleController(Controller):
         with SuppressFailures():  # without an answer, what is known counts
             lease = await self._client.get(f"/apis/coordination.k8s.io/v1/namespaces/{LEASES}/leases/{key}")
             self._is_renewed(key, lease["spec"].get("renewTime"))
-
-    @staticmethod
-    def _is_silenced(node: Node) -> bool:
-        ready = condition(node.status.conditions, "Ready")
-        return ready is not None and ready.status == "Unknown"
 
     def reconcile(self, key: str, now: float) -> Plan:
         node = self._nodes.get(key)
@@ -151,7 +146,7 @@ class NodeLifecycleController(Controller):
         if not older.items() <= labels.items():
             batch.append(Patch(path, {"metadata": {"labels": older}}, MERGE))
         # A node that itself says that it is not ready also tells how its pods are.
-        is_lost = self._heard[key].was_ready and (changed or self._is_silenced(node))
+        is_lost = self._heard[key].was_ready and (changed or node.is_silent)
         pods = self._unready_pods(key, now) if is_lost else []
         # A silent node needs no timer: a sign of life enqueues it again.
         again = left + 0.1 if left > 0 else None
@@ -176,7 +171,7 @@ class NodeLifecycleController(Controller):
         if heard is None:
             heard = self._heard[name] = Heard(None, shown, now)
         elif heard.status != shown:
-            if heard.status or not self._is_silenced(node):
+            if heard.status or not node.is_silent:
                 heard.at = now
             heard.status = shown
         grace = self._grace if condition(node.status.conditions, "Ready") is not None else self._startup_grace

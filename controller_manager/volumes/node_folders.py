@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 
 from apimachinery import Obj
 from controller_manager.protection import protect
-from controller_manager.views import Node, condition
+from controller_manager.views import Node
 from controller_manager.volumes.binding import ENDED, claim_reference, volume_reference
 from kubeclient.agreements import node_folders, volumes
 from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, PREFIX, PROVISIONER, REMOVE
@@ -48,7 +48,7 @@ class NodeFolderProvisioner(Controller):
         def on_node(old: Node | None, new: Node | None) -> None:
             before, after = _notes(old), _notes(new)
             for name in before.keys() | after.keys():
-                if before.get(name) != after.get(name) or _is_lost(old) != _is_lost(new):
+                if before.get(name) != after.get(name) or (old and new and old.is_silent != new.is_silent):
                     enqueue(name)
             if old is None and new is not None:  # a returned node may have answers for waiting volumes
                 for volume in self._volumes.indexed("node with folder", new.metadata.name):
@@ -85,7 +85,7 @@ class NodeFolderProvisioner(Controller):
         if node.metadata.labels.get(HOSTNAME) != home:
             # A node sets this label itself. If it were trusted, a node could make another one give access to its files.
             return _choose_again(claim, f'node "{home}" does not have its name in the label {HOSTNAME}')
-        if _is_lost(node):
+        if node.is_silent:  # one that only reports problems still makes folders
             return _choose_again(claim, f'node "{home}" does not answer')
         if reason := node_folders.failure(note):
             return _choose_again(claim, f'node "{home}": {reason}')
@@ -154,12 +154,6 @@ def order(node: str, volume: str, what: str | None) -> Patch:
 
 def _notes(node: Node | None) -> Mapping[str, str]:
     return node_folders.notes(node.metadata.annotations) if node is not None else {}
-
-
-def _is_lost(node: Node | None) -> bool:
-    """Whether its kubelet has been silent for too long. One that reports problems still makes folders."""
-    ready = condition(node.status.conditions, "Ready") if node is not None else None
-    return ready is not None and ready.status == "Unknown"
 
 
 def _to_be_made(claims: list[volumes.Claim]) -> list[str]:

@@ -18,7 +18,7 @@ from component_base.http2.channel import Http2Channel
 from component_base.linux import watched
 from component_base.rpc import RpcError
 from component_base.tasks import wait_at_most
-from kubeclient.agreements.volumes import CSI_DRIVERS, CsiDriver
+from kubeclient.agreements.volumes import CSI_DRIVERS, CSI_NODES, CsiDriver
 from kubeclient.failures import failures
 from kubeclient.informer import Informer, Source
 from kubelet.api import Api, node_path
@@ -29,7 +29,6 @@ from kubelet.volumes.payload import VolumeError
 from skiff_pb.csi import csi_pb2 as csi
 from skiff_pb.csi import registration_pb2 as registration
 
-CSI_NODES = "/apis/storage.k8s.io/v1/csinodes"
 NODE_IDS = "csi.volume.kubernetes.io/nodeid"
 MOST = (1 << 31) - 1
 ATTEMPTS = 5

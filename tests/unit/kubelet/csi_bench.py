@@ -10,9 +10,10 @@ from msgspec import structs
 
 from component_base.clock import SystemClock
 from component_base.http2.host import Http2Host
+from kubeclient.agreements.volumes import CSI_NODES
 from kubelet.pod import Pod
 from kubelet.volumes.csi.mounting import CsiVolumes
-from kubelet.volumes.csi.registry import CSI_NODES, Drivers, NodeInfo
+from kubelet.volumes.csi.registry import Drivers, NodeInfo
 from tests.csi_driver import NAME, FolderDriver, serve
 from tests.manual_clock import ManualClock
 from tests.unit.kubelet.fake_api import FakeApi

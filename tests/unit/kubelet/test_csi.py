@@ -10,7 +10,7 @@ import pytest
 
 from apimachinery.errors import StatusError
 from component_base.rpc import Code
-from kubeclient.agreements.volumes import CsiVolume
+from kubeclient.agreements.volumes import CSI_NODES, CsiVolume
 from kubelet.containers.facts import NodeFacts
 from kubelet.pod import Pod
 from kubelet.volumes import mounts, usage
@@ -19,7 +19,7 @@ from kubelet.volumes.csi import driver, records
 from kubelet.volumes.csi.driver import of_pod, of_volume
 from kubelet.volumes.csi.mounting import ATTACH_PATIENCE, REPUBLISH
 from kubelet.volumes.csi.records import DriverRecord
-from kubelet.volumes.csi.registry import CSI_NODES, NODE_IDS, NodeInfo, VolumeLimits
+from kubelet.volumes.csi.registry import NODE_IDS, NodeInfo, VolumeLimits
 from kubelet.volumes.disks import Disks
 from kubelet.volumes.payload import AttachLimitReached, NotAttachedYet, VolumeError
 from kubelet.volumes.usage import VolumeMeter, VolumeUse

@@ -40,10 +40,6 @@ class CertificateSubject:
     dns: Sequence[str] = ()
     ips: Sequence[str] = ()
 
-    @property
-    def usages(self) -> list[str]:
-        return ["digital signature", "server auth" if self.signer == SERVING_SIGNER else "client auth"]
-
 
 def client_wish(node: str) -> CertificateSubject:
     return CertificateSubject(CLIENT_SIGNER, f"system:node:{node}")
@@ -71,7 +67,7 @@ async def obtain(api: Requests, clock: Clock, wish: CertificateSubject, patience
         "spec": {
             "request": base64.b64encode(signing_request(wish, key)).decode(),
             "signerName": wish.signer,
-            "usages": wish.usages,
+            "usages": ["digital signature", "server auth" if wish.signer == SERVING_SIGNER else "client auth"],
         },
     }
     created = await api.create(COLLECTION, body)

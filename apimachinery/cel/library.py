@@ -64,8 +64,11 @@ class Library:
     def _enrol(self, signature: str, identity: str, cost: int | Cost, *, member: bool) -> Callable[[F], F]:
         def enrol(run: F) -> F:
             def read() -> Overload:
-                name, params, result = read_signature(signature, self.named)
-                return Overload(name, identity, member, params, result, run, cost)
+                match = _SIGNATURE.fullmatch(signature)
+                assert match is not None, signature
+                params = tuple(read_type(part, self.named) for part in _split(match["params"]))
+                result = read_type(match["result"], self.named)
+                return Overload(match["name"], identity, member, params, result, run, cost)
 
             self._declared.append(read)
             return run
@@ -81,13 +84,6 @@ _BASE: dict[str, Type] = {
         types.DYN, types.NULL, types.TYPE,
     )
 }  # fmt: skip
-
-
-def read_signature(text: str, named: Mapping[str, Type]) -> tuple[str, tuple[Type, ...], Type]:
-    match = _SIGNATURE.fullmatch(text)
-    assert match is not None, text
-    params = tuple(read_type(part, named) for part in _split(match["params"]))
-    return match["name"], params, read_type(match["result"], named)
 
 
 def read_type(text: str, named: Mapping[str, Type]) -> Type:

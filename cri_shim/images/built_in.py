@@ -68,9 +68,9 @@ def static_program(body: bytes, architecture: str) -> bytes:
     return header + segment + body
 
 
-def pause_image(architecture: str, name: str = DEFAULT_PAUSE_IMAGE) -> BuiltImage:
+def pause_image(architecture: str) -> BuiltImage:
     return build_image(
-        name,
+        DEFAULT_PAUSE_IMAGE,
         [[FileEntry("/pause", pause_program(architecture), 0o755)]],
         {"Entrypoint": ["/pause"], "User": "65535:65535", "WorkingDir": "/"},
         GO_ARCHITECTURES[architecture],
@@ -126,23 +126,20 @@ def find_busybox() -> str:
     raise NoBusyboxError("no busybox found: install the package busybox-static")
 
 
-def applets(busybox: str) -> list[str]:
-    listing = subprocess.run([busybox, "--list"], check=True, capture_output=True, text=True)
-    return sorted(set(listing.stdout.split()) - {"busybox"})
-
-
 def toolbox_entries() -> list[FileEntry]:
     path = find_busybox()
     with open(path, "rb") as file:
         program = file.read()
     if not program.startswith(ELF) or b"/ld-linux" in program or b"/ld-musl" in program:
         raise NoBusyboxError(f"{path} is not a statically linked program: install the package busybox-static")
+    listing = subprocess.run([path, "--list"], check=True, capture_output=True, text=True)
+    applets = sorted(set(listing.stdout.split()) - {"busybox"})
     # The shell is the same program without an applet `wget`, so that it finds /bin/wget. Debian's BusyBox shell prefers
     # its applets to the programs on `PATH`, and no option changes that. The name is replaced by one that nobody types
     # and that keeps the table of names sorted.
     return [
         FileEntry("/bin/busybox", program, 0o755),
-        *(FileEntry(f"/bin/{applet}", link="busybox") for applet in applets(path) if applet not in OWN),
+        *(FileEntry(f"/bin/{applet}", link="busybox") for applet in applets if applet not in OWN),
         FileEntry("/bin/sh", program.replace(b"\0wget\0", b"\0wgeT\0"), 0o755),
         FileEntry("/bin/ash", link="sh"),
         FileEntry("/bin/wget", WGET.encode(), 0o755),

@@ -91,10 +91,8 @@ async def rate(config: KubeConfig, connections: int, count: int, request: Reques
 @asynccontextmanager
 async def opened(config: KubeConfig, count: int) -> AsyncIterator[list[LeanConnection]]:
     server, context = urlsplit(config.server), config.ssl_context()
-    connections = []
     again = partial(asyncio.open_connection, server.hostname, server.port, ssl=context, limit=1 << 24)
-    for _ in range(count):
-        connections.append(LeanConnection(*await again(), server.netloc, again))
+    connections = [LeanConnection(*await again(), server.netloc, again) for _ in range(count)]
     yield connections
     for connection in connections:
         connection.writer.close()

@@ -211,8 +211,7 @@ def _read(body: bytes) -> Obj:
         return protobuf.decode(body)
     from apimachinery.schema import yaml_body  # few clients ask for it
 
-    found = yaml_body.parse(body)[0]
-    return found
+    return yaml_body.parse(body)[0]
 
 
 async def _refuse(code: int, target: RequestTarget, send: Any) -> None:

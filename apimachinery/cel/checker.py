@@ -257,14 +257,13 @@ class Checker:
                 first = types.INT
         elif over.kind is CelKind.MAP:
             first, second = over.params
+        elif over.kind in {CelKind.DYN, CelKind.ERROR, CelKind.PARAM}:
+            self._unifier.assignable(DYN, over)
+            first = second = DYN
         else:
-            if over.kind in {CelKind.DYN, CelKind.ERROR, CelKind.PARAM}:
-                self._unifier.assignable(DYN, over)
-                first = second = DYN
-            else:
-                what = f"expression of type '{over}' cannot be range of a comprehension"
-                self._complain(node.over.offset, f"{what} (must be list, map, or dynamic)")
-                first = second = ERROR
+            what = f"expression of type '{over}' cannot be range of a comprehension"
+            self._complain(node.over.offset, f"{what} (must be list, map, or dynamic)")
+            first = second = ERROR
         accu = node.init.type
         self._scopes += [{node.accu: accu}, {node.first: first, **({node.second: second} if node.second else {})}]
         self.check(node.condition)

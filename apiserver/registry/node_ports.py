@@ -60,10 +60,7 @@ class NodePorts:
             free += [offset for offset in range(band) if not bits >> offset & 1]
         if len(free) < count:
             raise PortRefused("range is full")
-        chosen = []
-        for _ in range(count):
-            chosen.append(self.ports[0] + free.pop(self._rng.randrange(len(free))))
-        return chosen
+        return [self.ports[0] + free.pop(self._rng.randrange(len(free))) for _ in range(count)]
 
     async def give_back(self, ports: Iterable[int]) -> None:
         gone = [port for port in ports if port in self.ports]

@@ -79,7 +79,6 @@ class PolicyStatusController(Syncer):
 
     async def _read(self, path: str) -> Obj:
         """Empty if the group does not exist."""
-        found: Obj = {}
         with tolerate(403, 404):
-            found = json.loads(await self._client.get_bytes(path))
-        return found
+            return json.loads(await self._client.get_bytes(path))
+        return {}

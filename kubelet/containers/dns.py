@@ -98,8 +98,7 @@ _LOOPBACK = (
 def hosts_file(ips: Sequence[str], hostname: str, domain: str, aliases: Sequence[HostAlias] | None) -> str:
     lines = ["# Kubernetes-managed hosts file.", *_LOOPBACK]
     short = hostname.removesuffix(f".{domain}")
-    for ip in ips:
-        lines.append(f"{ip}\t{short}.{domain}\t{short}" if domain else f"{ip}\t{short}")
+    lines += [f"{ip}\t{short}.{domain}\t{short}" if domain else f"{ip}\t{short}" for ip in ips]
     return "\n".join(lines) + "\n" + _alias_lines(aliases)
 
 

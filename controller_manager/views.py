@@ -215,12 +215,8 @@ class Strategy(Struct, Generic[T], frozen=True):
     rollingUpdate: T | None = None
 
 
-class DeploymentSpec(Struct, frozen=True):
-    selector: LabelSelector
-    replicas: int = 1
-    template: msgspec.Raw = msgspec.Raw(b"{}")
+class DeploymentSpec(ReplicaSetSpec, frozen=True):
     strategy: Strategy[RollingUpdate] = Strategy()
-    minReadySeconds: int = 0
     revisionHistoryLimit: int | None = 10
     paused: bool = False
     progressDeadlineSeconds: int | None = 600

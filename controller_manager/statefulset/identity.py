@@ -1,15 +1,14 @@
 """The identity of a StatefulSet's pod: its name and number, its host name, its claims, and whether these stay."""
 
-import msgspec
 from msgspec import Struct, to_builtins
 
 from apimachinery import Obj
 from controller_manager.ownership import OwnerKind
-from controller_manager.views import Condition, Pod, Strategy
+from controller_manager.views import Condition, Pod, ReplicaSetSpec, Strategy
 from kubeclient.agreements.volumes import Claim
 from kubeclient.plan import Patch
 from kubeclient.rest import MERGE
-from kubeclient.views import LabelSelector, Meta, OwnerReference
+from kubeclient.views import Meta, OwnerReference
 
 
 class RollingUpdateStatefulSet(Struct, frozen=True):
@@ -26,15 +25,11 @@ class Ordinals(Struct, frozen=True):
     start: int = 0
 
 
-class StatefulSetSpec(Struct, frozen=True):
-    selector: LabelSelector
-    replicas: int = 1
+class StatefulSetSpec(ReplicaSetSpec, frozen=True):
     serviceName: str = ""
-    template: msgspec.Raw = msgspec.Raw(b"{}")
-    volumeClaimTemplates: list[Obj] = []
+    volumeClaimTemplates: tuple[Obj, ...] = ()
     podManagementPolicy: str = "OrderedReady"
     updateStrategy: Strategy[RollingUpdateStatefulSet] = Strategy()
-    minReadySeconds: int = 0
     revisionHistoryLimit: int | None = 10
     persistentVolumeClaimRetentionPolicy: RetentionPolicy | None = None
     ordinals: Ordinals | None = None

@@ -41,6 +41,7 @@ class Progress:
 
     waiting: dict[str, Waiting] = field(default_factory=dict)
     retry_at: float = 0.0
+    #: The next round follows at once, so this must not be true each time that the same failure repeats.
     changed: bool = False
 
 
@@ -50,6 +51,7 @@ class Executor:
         self._launcher = Launcher(parts)
 
     async def carry_out(self, pod: Pod, seen: PodSeen, actions: PodActions, backoff: Backoff) -> Progress:
+        """Not for a pod that has finished: its worker stops it."""
         progress = Progress(waiting=dict(actions.waiting))
         if not pod.spec.hostNetwork and (complaint := self._parts.state.network_complaint):
             self._parts.events.event(
@@ -58,13 +60,10 @@ class Executor:
             progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY
             return progress
         if actions.kill_pod:
-            if actions.create_sandbox and seen.sandboxes:
-                text = "Pod sandbox changed, it will be killed and re-created."
-                self._parts.events.event(pod_reference(pod), NORMAL, "SandboxChanged", text)
+            text = "Pod sandbox changed, it will be killed and re-created."
+            self._parts.events.event(pod_reference(pod), NORMAL, "SandboxChanged", text)
             await self._parts.stopper.stop_pod(pod, seen)
-            progress.changed = True
-            if not actions.create_sandbox:
-                return progress
+            progress.changed = bool(seen.running) or any(one.ready for one in seen.sandboxes)
         await self._kill(pod, seen, actions, progress)
         for name, waiting in actions.waiting.items():
             if waiting.reason == "CrashLoopBackOff":

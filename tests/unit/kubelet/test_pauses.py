@@ -1,0 +1,32 @@
+"""What fails again and again is tried after pauses: while the clock stands still, the runtime gets no calls."""
+
+from tests.unit.kubelet.bench import Bench
+from tests.unit.kubelet.turns import settled
+
+
+async def calls_without_time(bench: Bench) -> list[str]:
+    await settled()
+    await settled()
+    bench.runtime.calls.clear()
+    await settled()
+    return bench.runtime.calls
+
+
+async def runs_without_an_event(bench: Bench, path: str) -> bool:
+    """Once the runtime has no troubles any more."""
+    bench.runtime.fail.clear()
+    bench.clock.advance(20)
+    await calls_without_time(bench)
+    return bench.api.condition(path, "Ready") == "True"
+
+
+async def test_a_lost_sandbox_that_cannot_be_made_again(bench: Bench) -> None:
+    """As after a reboot, while the network's plugin does not work yet."""
+    path = bench.pod("a")
+    await bench.until(lambda: bench.phase(path) == "Running")
+    bench.runtime.fail["run_sandbox"] = "no network"
+    bench.runtime.boxes["sandbox-0"].ready = False
+    bench.wake()
+    assert not await calls_without_time(bench)
+    assert "running" not in bench.api.status(path)["containerStatuses"][0]["state"]
+    assert await runs_without_an_event(bench, path)

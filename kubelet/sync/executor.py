@@ -167,7 +167,8 @@ class Executor:
                 log.info("container %s of %s: %s: %s", start.name, pod.full_name, error.reason, error.message)
                 metrics.STARTED_CONTAINERS_ERRORS.add(kind, error.reason)
                 progress.waiting[start.name] = Waiting(error.reason, error.message, error.retry_at)
-                progress.changed = progress.changed or error.reason in ("RunContainerError", "PostStartHookError")
+                if error.reason == "PostStartHookError" or (error.reason == "RunContainerError" and not start.created):
+                    progress.changed = True
 
     def sandbox_config(self, pod: Pod, attempt: int) -> cri.PodSandboxConfig:
         settings = self._parts.settings

@@ -30,3 +30,11 @@ async def test_a_lost_sandbox_that_cannot_be_made_again(bench: Bench) -> None:
     assert not await calls_without_time(bench)
     assert "running" not in bench.api.status(path)["containerStatuses"][0]["state"]
     assert await runs_without_an_event(bench, path)
+
+
+async def test_a_container_that_stays_created_when_its_start_fails(bench: Bench) -> None:
+    bench.runtime.fail["start"] = "no space left on device"
+    path = bench.pod("a")
+    await bench.until(lambda: "start a-0" in bench.runtime.calls)
+    assert not await calls_without_time(bench)
+    assert await runs_without_an_event(bench, path)

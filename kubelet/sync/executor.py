@@ -16,7 +16,7 @@ from kubelet.cri.observe import addresses
 from kubelet.devices.claims import ClaimError
 from kubelet.events import NORMAL, WARNING, pod_reference
 from kubelet.images.pull import LaunchError
-from kubelet.observed import PodSeen, Waiting
+from kubelet.observed import PodSeen, State, Waiting
 from kubelet.pod import Pod
 from kubelet.sync.announce import Unanswered
 from kubelet.sync.launch import Launcher, Site
@@ -135,7 +135,7 @@ class Executor:
             ip = seen.sandbox.ips[0] if seen.sandbox is not None and seen.sandbox.ips else ""
             try:
                 await self._parts.stopper.stop_container(pod, target, message=kill.message, cause=kill.cause, pod_ip=ip)
-                progress.changed = True
+                progress.changed |= target.state is State.RUNNING  # others may stay as they are
             except RuntimeFailure as failure:
                 log.warning("cannot stop %s of %s: %s", kill.name, pod.full_name, failure)
                 progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY

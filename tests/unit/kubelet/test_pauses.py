@@ -1,5 +1,8 @@
 """What fails again and again is tried after pauses: while the clock stands still, the runtime gets no calls."""
 
+import pytest
+
+from skiff_pb.cri import runtime_pb2 as cri
 from tests.unit.kubelet.bench import Bench
 from tests.unit.kubelet.turns import settled
 
@@ -36,5 +39,24 @@ async def test_a_container_that_stays_created_when_its_start_fails(bench: Bench)
     bench.runtime.fail["start"] = "no space left on device"
     path = bench.pod("a")
     await bench.until(lambda: "start a-0" in bench.runtime.calls)
+    assert not await calls_without_time(bench)
+    assert await runs_without_an_event(bench, path)
+
+
+@pytest.mark.parametrize("state", [cri.CONTAINER_CREATED, cri.CONTAINER_UNKNOWN])
+async def test_a_container_that_a_stop_does_not_change_and_whose_successor_has_no_image(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, state: int
+) -> None:
+    async def stop_container(container_id: str, timeout: int) -> None:
+        bench.runtime.calls.append(f"stop {container_id}")
+
+    path = bench.pod("a")
+    await bench.until(lambda: bench.phase(path) == "Running")
+    monkeypatch.setattr(bench.runtime, "stop_container", stop_container)
+    bench.runtime.find("a").state = state
+    bench.runtime.fail["pull"] = "no such image"
+    pod = bench.api.objects[path]
+    bench.api.put(path, {**pod, "spec": {**pod["spec"], "containers": [{"name": "a", "image": "new:1"}]}})
+    await bench.until(lambda: "pull new:1" in bench.runtime.calls)
     assert not await calls_without_time(bench)
     assert await runs_without_an_event(bench, path)

@@ -35,7 +35,7 @@ class Resizer:
 
     async def resize(self, pod: Pod, seen: PodSeen) -> bool:
         """Returns whether a container got other resources. After a failure, the caller tries again later."""
-        before, self.error, changed = self.error, "", False
+        before, self.error, written, changed = self.error, "", False, False
         pod_changed, group = self.is_pending(pod), pod_cgroup_path(pod, self._parts.settings.cgroup_root)
         if pod_changed:
             try:
@@ -68,10 +68,12 @@ class Resizer:
                 else:
                     self._fail(pod, failure, before)
                 continue
-            self.given[last.id], self._cpus[last.id], changed = wanted, limits.cpuset_cpus, True
-        if not self.error:
-            self._whole = pod.spec.resources
-        return changed
+            self.given[last.id], self._cpus[last.id], written = wanted, limits.cpuset_cpus, True
+            changed |= has_moved or not is_same
+        if self.error:
+            return changed  # until all containers take the pod's resources, each round writes them again
+        self._whole = pod.spec.resources
+        return written
 
     def _fail(self, pod: Pod, failure: RuntimeFailure, before: str) -> None:
         self.error = failure.message

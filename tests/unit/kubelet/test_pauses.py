@@ -1,5 +1,7 @@
 """What fails again and again is tried after pauses: while the clock stands still, the runtime gets no calls."""
 
+from pathlib import Path
+
 import pytest
 
 from skiff_pb.cri import runtime_pb2 as cri
@@ -27,6 +29,7 @@ async def test_a_lost_sandbox_that_cannot_be_made_again(bench: Bench) -> None:
     """As after a reboot, while the network's plugin does not work yet."""
     path = bench.pod("a")
     await bench.until(lambda: bench.phase(path) == "Running")
+    bench.clock.advance(60)
     bench.runtime.fail["run_sandbox"] = "no network"
     bench.runtime.boxes["sandbox-0"].ready = False
     bench.wake()
@@ -60,3 +63,24 @@ async def test_a_container_that_a_stop_does_not_change_and_whose_successor_has_n
     await bench.until(lambda: "pull new:1" in bench.runtime.calls)
     assert not await calls_without_time(bench)
     assert await runs_without_an_event(bench, path)
+
+
+async def test_a_resize_of_a_whole_pod_that_one_of_its_containers_refuses(bench: Bench, tmp_path: Path) -> None:
+    (tmp_path / "cgroup" / "cgroup.controllers").touch()
+    path = bench.pod("a", "b", resources={"limits": {"memory": "8Mi"}})
+    await bench.until(lambda: bench.phase(path) == "Running")
+    usage = next((tmp_path / "cgroup").rglob("poduid-web")) / "a-0" / "memory.current"
+    usage.parent.mkdir()
+    usage.write_text("2000000")
+    pod = bench.api.objects[path]
+    a, b = pod["spec"]["containers"]
+    containers = [{**a, "resources": {"limits": {"memory": "1Mi"}}}, b]
+    change = {"containers": containers, "resources": {"limits": {"memory": "4Mi"}}}
+    bench.api.put(path, {**pod, "spec": {**pod["spec"], **change}})
+    await bench.until(lambda: "ResizeError" in bench.events.reasons)
+    assert not await calls_without_time(bench)
+    assert "below current usage" in str(bench.api.status(path)["conditions"])
+    usage.write_text("1000000")
+    bench.clock.advance(30)
+    await calls_without_time(bench)
+    assert bench.api.status(path)["resources"]["limits"] == {"memory": "4Mi"}

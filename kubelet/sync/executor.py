@@ -26,6 +26,8 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 log = logging.getLogger(__name__)
 SANDBOX_RETRY = 5.0
+#: A younger sandbox is not replaced yet: each one may end at once, as with a memory limit that is too small for it.
+SANDBOX_PAUSE = 1.0
 #: As the metrics call them.
 CONTAINER_TYPES = {
     "container": "container",
@@ -60,6 +62,9 @@ class Executor:
             progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY
             return progress
         if actions.kill_pod:
+            if any(0 <= self._parts.clock.now() - one.created_at < SANDBOX_PAUSE for one in seen.sandboxes):
+                progress.retry_at = self._parts.clock.now() + SANDBOX_PAUSE
+                return progress
             text = "Pod sandbox changed, it will be killed and re-created."
             self._parts.events.event(pod_reference(pod), NORMAL, "SandboxChanged", text)
             await self._parts.stopper.stop_pod(pod, seen)

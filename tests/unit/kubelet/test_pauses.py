@@ -84,3 +84,19 @@ async def test_a_resize_of_a_whole_pod_that_one_of_its_containers_refuses(bench:
     bench.clock.advance(30)
     await calls_without_time(bench)
     assert bench.api.status(path)["resources"]["limits"] == {"memory": "4Mi"}
+
+
+async def test_a_sandbox_that_ends_as_soon_as_it_is_made(bench: Bench, monkeypatch: pytest.MonkeyPatch) -> None:
+    run_sandbox, ends = bench.runtime.run_sandbox, True
+
+    async def run_and_end(config: cri.PodSandboxConfig, handler: str = "") -> str:
+        made = await run_sandbox(config, handler)
+        bench.runtime.boxes[made].ready = not ends
+        return made
+
+    monkeypatch.setattr(bench.runtime, "run_sandbox", run_and_end)
+    path = bench.pod("a")
+    await bench.until(lambda: bench.runtime.boxes)
+    assert not await calls_without_time(bench)
+    ends = False
+    assert await runs_without_an_event(bench, path)

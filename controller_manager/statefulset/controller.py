@@ -10,6 +10,7 @@
 from collections.abc import Callable, Sequence
 
 from controller_manager import conditions, history
+from controller_manager.history import ControllerRevision
 from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
 from controller_manager.statefulset import identity
 from controller_manager.statefulset.identity import StatefulSet
@@ -31,7 +32,7 @@ class StatefulSetController(Controller):
     def __init__(self, informers: Informers) -> None:
         self._sets = informers.of(COLLECTION, StatefulSet)
         self._pods = informers.of("/api/v1/pods", Pod)
-        self._revisions = informers.of(history.COLLECTION, history.ControllerRevision)
+        self._revisions = informers.of(history.COLLECTION, ControllerRevision)
         self._claims = informers.of(CLAIMS, Claim)
         self._pods.add_index("controller", by_controller)
         self._revisions.add_index("controller", by_controller)
@@ -75,7 +76,7 @@ class StatefulSetController(Controller):
         # Adopted pods count only when the watch shows the adoption.
         wanted = Moves() if pod_claims else moves(view, pods)
         work = self._work(found, owner, wanted, pods)
-        new = self._creations(view, owner, wanted, known.get(current))
+        new = self._creations(view, owner, wanted, known.get(current), shown.currentReplicas)
         live = {current, past.name, *(identity.revision_of(pod) for pod in pods)}
         dead = [revision for revision in past.old if revision.metadata.name not in live]
         trimmed = history.outdated(dead, set(), found.spec.revisionHistoryLimit)
@@ -83,7 +84,7 @@ class StatefulSetController(Controller):
         return Plan(batches, next_available(pods, found.spec.minReadySeconds, now), new, stops=True)
 
     def _creations(
-        self, view: StatefulRollout, owner: OwnerKind, wanted: Moves, current: history.ControllerRevision | None
+        self, view: StatefulRollout, owner: OwnerKind, wanted: Moves, current: ControllerRevision | None, old_pods: int
     ) -> list[Batches]:
         """For each pod from the first one on its missing claims, then the pod.
 
@@ -104,7 +105,7 @@ class StatefulSetController(Controller):
                     told = [Event(owner.event_reference(), "Warning", "FailedCreate", text)]
                 new[number] = [told]
                 continue
-            revision = view.revision_for(number)
+            revision = view.revision_for(number, old_pods)
             template = latest if revision == view.update else older
             body = identity.pod_for(found, owner, number, template, revision)
             pod = Create(path, body, announce=_announce(owner, "create", body["metadata"]["name"]))

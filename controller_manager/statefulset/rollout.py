@@ -40,12 +40,14 @@ class StatefulRollout:
     def in_order(self) -> bool:
         return self.found.spec.podManagementPolicy != "Parallel"
 
-    def revision_for(self, number: int) -> str:
-        """Pods below the partition are recreated in their old revision."""
+    def revision_for(self, number: int, old_pods: int) -> str:
+        """Pods below the partition are recreated in their old revision. Without one, the number of old pods takes its
+        place; but not with Parallel, where an old pod that is not ready yet would be deleted again at once.
+        """
         strategy = self.found.spec.updateStrategy
-        if strategy.type != "RollingUpdate" or self.current == self.update:
+        if strategy.type != "RollingUpdate":
             return self.update
-        below = self.found.partition if strategy.rollingUpdate else self.found.status.currentReplicas
+        below = self.found.partition if strategy.rollingUpdate or not self.in_order else old_pods
         return self.current if number < self.found.start + below else self.update
 
 

@@ -400,3 +400,21 @@ def test_one_that_is_being_deleted_moves_nothing(stateful: Stateful) -> None:
 
 def test_one_that_is_gone_needs_nothing() -> None:
     assert StatefulSetController(Caches().informers).reconcile(KEY, NOW).is_empty
+
+
+def test_a_strategy_without_details_updates_pods_that_are_gone_at_once() -> None:
+    """The apiserver adds no partition to it. Without a grace period, no status is written before a pod is gone."""
+    world = Stateful(updateStrategy={"type": "RollingUpdate"})
+    world.settle(KEY)
+    world.image("v2")
+    assert world.rolled() == ["db-2", "db-1", "db-0"]
+
+
+@pytest.mark.parametrize(("policy", "image"), [("OrderedReady", "v1"), ("Parallel", "v2")])
+def test_a_strategy_without_details_does_not_make_a_pod_only_to_delete_it(policy: str, image: str) -> None:
+    world = Stateful(updateStrategy={"type": "RollingUpdate"}, podManagementPolicy=policy)
+    world.settle(KEY)
+    world.finish("db-0", "Failed")
+    world.image("v2")
+    world.settle(KEY, run=False)
+    assert world.images() == {"db-0": image, "db-1": "v1", "db-2": "v1"}

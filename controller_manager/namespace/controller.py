@@ -7,7 +7,7 @@ kinds are looked at, and read from discovery anew, since further ones may have a
 
 import asyncio
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 from apimachinery import Obj, timestamps
@@ -49,9 +49,17 @@ class NamespaceController(Syncer):
     name = "namespace"
 
     def __init__(self, informers: Informers, client: RestClient) -> None:
-        self.followed = self._namespaces = informers.of(NAMESPACES, Namespace)
+        self._namespaces = informers.of(NAMESPACES, Namespace)
         self._client = client
         self._left: dict[str, list[Resource]] = {}
+
+    def watch(self, enqueue: Callable[[str], None]) -> None:
+        def shown(one: Namespace) -> tuple[object, ...]:
+            # Not the words of failures: they may differ each time, and then each round would bring the next at once.
+            left = [told.message for told in one.status.conditions if not told.type.endswith("Failure")]
+            return one.metadata.uid, one.metadata.deletionTimestamp, one.spec, left
+
+        self._namespaces.add_key_handler(enqueue, shown=shown)
 
     async def sync(self, key: str, now: float) -> float | None:
         namespace = self._namespaces.get(key)

@@ -227,3 +227,20 @@ def test_conditions_say_what_is_in_the_way(remains: Remains, kind_of: str, text:
     found = {c["type"]: c for c in conditions_of(remains)}
     assert (found[kind_of]["status"], found[kind_of]["message"]) == ("True", text)
     assert sum(c["status"] == "True" for c in found.values()) >= 1
+
+
+def test_new_words_for_a_failure_bring_no_round_before_its_time() -> None:
+    """A webhook's refusal may have a time or the id of its request in it, so that each round writes another."""
+    emptying, keys = controller(Server()), list[str]()
+    emptying.watch(keys.append)
+
+    def brings_a_round(remains: Remains) -> bool:
+        keys.clear()
+        meta = {"name": "x", "deletionTimestamp": "2027-01-01T00:00:00Z"}
+        body = {"metadata": meta, "status": {"conditions": conditions_of(remains)}}
+        emptying._namespaces.apply(WatchEvent("MODIFIED", json.dumps(body).encode()))
+        return bool(keys)
+
+    assert brings_a_round(Remains(failures=["request 1 is denied"]))
+    assert not brings_a_round(Remains(failures=["request 2 is denied"]))
+    assert brings_a_round(Remains({"pods.": 1}, failures=["request 3 is denied"]))

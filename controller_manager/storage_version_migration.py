@@ -73,8 +73,8 @@ class StorageVersionMigrator(Syncer):
         self._migrations = informers.of(MIGRATIONS, Migration)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        """Keys are resources with their groups."""
-        self._migrations.add_key_handler(enqueue, lambda one: [one.group_resource])
+        """Keys are resources with their groups. Notes of progress bring no round: one that fails writes them, too."""
+        self._migrations.add_key_handler(enqueue, lambda one: [one.group_resource], _stage)
 
     async def sync(self, key: str, now: float) -> float | None:
         listed = [one for one in self._migrations.values() if one.group_resource == key]
@@ -176,6 +176,10 @@ class StorageVersionMigrator(Syncer):
         status["conditions"] = [*(each for each in listed if each is not told), new]
         body = {"metadata": {"resourceVersion": meta["resourceVersion"]}, "status": status}
         await self._client.patch(f"{path}/status", body, MERGE)
+
+
+def _stage(one: Migration) -> tuple[object, ...]:
+    return one.metadata.uid, one.has("Running"), one.status.resourceVersion, one.is_over
 
 
 def _running(left: int = 0, total: int = 0, why: str = "") -> Condition:

@@ -70,10 +70,9 @@ class Executor:
             await self._parts.stopper.stop_pod(pod, seen)
             progress.changed = bool(seen.running) or any(one.ready for one in seen.sandboxes)
         await self._kill(pod, seen, actions, progress)
-        for name, waiting in actions.waiting.items():
-            if waiting.reason == "CrashLoopBackOff":
-                text = f"Back-off restarting failed container {name} in pod {pod.full_name}"
-                self._parts.events.event(pod_reference(pod, pod.container(name)), WARNING, "BackOff", text)
+        for name in actions.waiting:
+            text = f"Back-off restarting failed container {name} in pod {pod.full_name}"
+            self._parts.events.event(pod_reference(pod, pod.container(name)), WARNING, "BackOff", text)
         if not (actions.create_sandbox or actions.starts):
             return progress
         site = await self._prepare(pod, seen, actions, progress)
@@ -135,8 +134,7 @@ class Executor:
     async def _kill(self, pod: Pod, seen: PodSeen, actions: PodActions, progress: Progress) -> None:
         by_id = {c.id: c for c in seen.containers}
         for kill in actions.kills:
-            if (target := by_id.get(kill.container_id)) is None:
-                continue
+            target = by_id[kill.container_id]
             ip = seen.sandbox.ips[0] if seen.sandbox is not None and seen.sandbox.ips else ""
             try:
                 await self._parts.stopper.stop_container(pod, target, message=kill.message, cause=kill.cause, pod_ip=ip)

@@ -8,7 +8,6 @@ from apiserver.admission import certificates, classes, namespaces, on_request, p
 from apiserver.admission.chain import Chain, Parts, Plugin
 from apiserver.admission.claim_status import ClaimStatusRights
 from apiserver.admission.escalation import EscalationCheck
-from apiserver.admission.event_rate_limit import EventRateLimit
 from apiserver.admission.image_policy import ImagePolicyWebhook
 from apiserver.admission.limit_ranger import LimitRanger
 from apiserver.admission.node_restriction import NodeRestriction
@@ -24,8 +23,8 @@ from component_base.rng import Rng, system_rng
 
 log = logging.getLogger(__name__)
 
-#: All plugins that upstream knows, in its order. Those that call webhooks or evaluate policies are made elsewhere;
-#: flags accept the others that are only named, which do nothing.
+#: Upstream's plugins but EventRateLimit, in its order. Those that call webhooks or evaluate policies are made
+#: elsewhere; flags accept the others that are only named, which do nothing.
 ORDER: tuple[type[Plugin] | str, ...] = (
     on_request.AlwaysAdmit,
     namespaces.NamespaceAutoProvision,
@@ -43,7 +42,6 @@ ORDER: tuple[type[Plugin] | str, ...] = (
     classes.Priority,
     tolerations.DefaultTolerationSeconds,
     tolerations.PodTolerationRestriction,
-    EventRateLimit,
     tolerations.ExtendedResourceToleration,
     classes.DefaultStorageClass,
     classes.StorageObjectInUseProtection,

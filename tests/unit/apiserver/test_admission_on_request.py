@@ -41,7 +41,7 @@ def annotate(objects: MemoryObjects, **annotations: str) -> None:
 
 def test_they_are_off_until_asked_for(objects: MemoryObjects) -> None:
     off = {one.name: one for one in ORDER if not isinstance(one, str) and not one.is_default}
-    assert len(off) == 13
+    assert len(off) == 12
     assert not off.keys() & {plugin.name for plugin in build(objects).plugins}
     for name, plugin in off.items():
         if plugin.lacks_configuration:

@@ -25,6 +25,8 @@ class AppliedEntry(msgspec.Struct, frozen=True, gc=False):
     index: int
     term: int
     data: bytes
+    #: False if nobody here waits for the result: another member has proposed it, or this one before a restart.
+    is_awaited: bool = True
 
 
 class AppliedProposal(msgspec.Struct, frozen=True, gc=False):

@@ -46,6 +46,8 @@ class Replica:
         self.snapshot_bytes = restart.snapshot.size if restart.snapshot is not None else 0
         self.bytes_since_snapshot = 0
         self._prepared: tuple[SnapshotFile, object] | None = None
+        #: From the first to the last number of the requests since the start.
+        self._proposed = range(0)
         assert config.member_id == self.member_id
         if bare := [entry for entry in restart.entries if entry.index <= restart.bare]:
             for entry in storage.wal.reread(bare):
@@ -112,8 +114,9 @@ class Replica:
                 self._apply_change(entry.data, entry.kind, answers)
                 continue
             found, index, term = batch_of(entry), entry.index, entry.term
-            requests += found.requests if found.member == self.member_id else [-1] * len(found.requests)
-            batch += [AppliedEntry(index, term, data) for data in found.datas]
+            is_awaited = found.member == self.member_id and found.requests[0] in self._proposed
+            requests += found.requests if is_awaited else [-1] * len(found.requests)
+            batch += [AppliedEntry(index, term, data, is_awaited) for data in found.datas]
         self._apply_batch(batch, requests, answers)
         if committed:
             self.applied_index, self.applied_term = committed[-1].index, committed[-1].term
@@ -180,5 +183,7 @@ class Replica:
 
     def propose(self, requests: Sequence[tuple[int, bytes]], forwarded: Sequence[tuple[bytes, EntryKind]] = ()) -> bool:
         """`forwarded` are entries from other members. Returns False if no leader can accept them now."""
+        if requests:
+            self._proposed = range(self._proposed.start if self._proposed else requests[0][0], requests[-1][0] + 1)
         entries = [*entries_of(self.member_id, requests), *forwarded]
         return not entries or self.raw.propose(entries)

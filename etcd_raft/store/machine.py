@@ -51,6 +51,7 @@ class StoreMachine:
         self.accounts = Accounts()
         self.applied_index = 0
         self.txns = 0
+        self._is_awaited = True
         self._handlers: dict[type, Callable[[Any, int, Caller | None], Reply]] = {
             rpc_pb2.PutRequest: self._put,
             rpc_pb2.DeleteRangeRequest: self._delete_range,
@@ -76,6 +77,7 @@ class StoreMachine:
             if not self.alarms and not self.accounts.is_enabled and (reply := self._plain(data)) is not None:
                 results.append(reply)
                 continue
+            self._is_awaited = entry.is_awaited
             try:
                 results.append(self._handle(data, entry.term, None))
             except EtcdError as refusal:
@@ -144,7 +146,7 @@ class StoreMachine:
             self._refuse_growth()
         if self.accounts.is_enabled:
             access.check_txn(self.accounts, self.leases, caller, request)
-        return transaction.transact(self.space, self.leases, request)
+        return transaction.transact(self.space, self.leases, request, self._is_awaited)
 
     def _compact(self, request: rpc_pb2.CompactionRequest, term: int, caller: Caller | None) -> Reply:
         # As in etcd, every user may compact, also an apiserver's; automatic compaction has no user at all.

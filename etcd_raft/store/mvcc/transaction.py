@@ -75,20 +75,20 @@ class Write:
             if record.lease:
                 self._leases.move(record.key, record.lease, 0)
 
-    def run(self, request: rpc_pb2.TxnRequest, path: Iterator[bool]) -> bytes:
+    def run(self, request: rpc_pb2.TxnRequest, path: Iterator[bool], reads: bool) -> bytes:
         """`path` gives, for this transaction and the nested ones in order, whether their comparisons hold."""
         succeeded = next(path)
         parts = [b"\x10\x01"] if succeeded else []
         for operation in request.success if succeeded else request.failure:
-            parts.append(sized(b"\x1a", self._operation(operation, path)))
+            parts.append(sized(b"\x1a", self._operation(operation, path, reads)))
         return b"".join(parts)
 
-    def _operation(self, operation: rpc_pb2.RequestOp, path: Iterator[bool]) -> bytes:
+    def _operation(self, operation: rpc_pb2.RequestOp, path: Iterator[bool], reads: bool) -> bytes:
         kind = operation.WhichOneof("request")
         if kind == "request_put":
             body = self.put(operation.request_put)
             return sized(b"\x12", revision_header(self.seen_revision) + body)
-        if kind == "request_range":
+        if kind == "request_range" and reads:
             body = range_body(self._space, operation.request_range, self.changes)
             return sized(b"\x0a", revision_header(self.seen_revision) + body)
         if kind == "request_delete_range":
@@ -96,7 +96,7 @@ class Write:
             return sized(b"\x1a", revision_header(self.seen_revision) + body)
         if kind == "request_txn":
             # As in etcd, the response of a nested transaction has an empty header.
-            return sized(b"\x22", b"\x0a\x00" + self.run(operation.request_txn, path))
+            return sized(b"\x22", b"\x0a\x00" + self.run(operation.request_txn, path, reads))
         return b""
 
 
@@ -123,11 +123,12 @@ def delete_range(space: Keyspace, leases: LeaseTable, request: rpc_pb2.DeleteRan
     return Reply(write.finish(), body)
 
 
-def transact(space: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest) -> Reply:
+def transact(space: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, reads: bool = True) -> Reply:
+    """Without `reads`, ranges are only checked: an answer too large for memory must not end all members for good."""
     path = list(_path(space, request))
     _check(space, leases, request, iter(path))
     write = Write(space, leases)
-    body = write.run(request, iter(path))
+    body = write.run(request, iter(path), reads)
     return Reply(write.finish(), body)
 
 

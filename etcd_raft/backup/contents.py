@@ -50,7 +50,7 @@ class Image:
         self._base: list[KeyRecord] = []
         self._writer = Writer(
             {
-                b"alarm": list(_alarms(store)).copy,
+                b"alarm": sorted(_alarms(store)).copy,
                 b"auth": list(_auth(store.accounts.dump())).copy,
                 b"authRoles": sorted(_roles(store.accounts.dump())).copy,
                 b"authUsers": sorted(_users(store.accounts.dump())).copy,
@@ -109,7 +109,7 @@ def _message(record: KeyRecord) -> bytes:
 
 
 def _alarms(store: StoreMachine) -> Items:
-    for member, kind in sorted(store.alarms):
+    for member, kind in store.alarms:
         yield number(b"\x08", member) + number(b"\x10", kind), b""
 
 

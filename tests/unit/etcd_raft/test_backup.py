@@ -250,3 +250,13 @@ def test_a_permission_of_an_unknown_type_is_saved_too() -> None:
     grant = rpc_pb2.AuthRoleGrantPermissionRequest(name="r", perm=rpc_pb2.Permission(permType=3, key=b"k"))  # type: ignore[arg-type]
     store.do(requests.entry(requests.AuthChange("RoleGrantPermission", grant.SerializeToString())))
     assert load(Reader(saved(store.machine)[:-32]), 9).accounts.dump() == store.machine.accounts.dump()
+
+
+def test_the_alarms_of_several_members_are_sorted_by_their_bytes() -> None:
+    """As in every bucket: etcd searches and checks them so."""
+    store = Store()
+    for member in (255, 256):
+        store.do(requests.entry(requests.Alarm(member, rpc_pb2.NOSPACE, True)))
+    keys = [key for key, _ in Reader(saved(store.machine)[:-32]).items(b"alarm")]
+    assert len(keys) == 2
+    assert keys == sorted(keys)

@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 from operator import attrgetter
 from typing import Final
 
-from component_base.varints import number, sized
+from component_base.varints import number, read_varint, sized
 from etcd_raft.backup.bolt import DatabaseError, Items, Reader, Writer
 from etcd_raft.store.auth.accounts import Dump, Permission, Role, User
 from etcd_raft.store.lease.table import LeaseRow
@@ -102,10 +102,9 @@ class Image:
 def _message(record: KeyRecord) -> bytes:
     if not record.version:
         return sized(b"\x0a", record.key)
-    field, start = record.field, 1
-    while field[start] > 127:
-        start += 1
-    return field[start + 1 :]
+    field = record.field
+    _, start = read_varint(field, 1)
+    return field[start:]
 
 
 def _alarms(store: StoreMachine) -> Items:
@@ -171,12 +170,11 @@ def _keyspace(database: Reader) -> Keyspace:
     compacted = max((_U64.unpack_from(mark)[0] for mark in marks), default=0)
     base: dict[bytes, KeyRecord] = {}
     later: list[KeyRecord] = []
-    newest = max(compacted, 1)
     for key, value in database.items(b"key"):
-        newest, record = _record(key, bytes(value))
+        revision, record = _record(key, bytes(value))
         if record is None:
             continue
-        if newest < max(compacted, 2):
+        if revision < max(compacted, 2):
             base.pop(record.key, None)
             if record.version:
                 base[record.key] = record

@@ -3,7 +3,7 @@
 A request carries the revision with which its sender was checked: it is refused if rights have changed since.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any, Final
 
 import msgspec
@@ -243,10 +243,6 @@ class Accounts:
     def restore(self, dump: Dump) -> None:
         self.is_enabled = dump.is_enabled
         self.revision = dump.revision
-        self.users = _by_name(dump.users)
-        self.roles = _by_name(dump.roles)
+        self.users = {user.name: user for user in dump.users}
+        self.roles = {role.name: role for role in dump.roles}
         self.on_revoked("")
-
-
-def _by_name(items: Iterable[Any]) -> dict[str, Any]:
-    return {item.name: item for item in items}

@@ -4,7 +4,7 @@ A key's `KeyValue` is encoded once, when it is written, as field 2 of the surrou
 `PutResponse.prev_kv` and `Event.kv` all have that number. An answer then only joins bytes.
 """
 
-from component_base.varints import number, sized, small_varint, varint
+from component_base.varints import number, read_varint, sized, small_varint, varint
 from skiff_pb.etcd import rpc_pb2
 
 #: The first byte of a field with number 2 that contains bytes.
@@ -76,10 +76,8 @@ def encode_tombstone(key: bytes, mod: int) -> bytes:
 
 
 def decode_kv(field: bytes) -> rpc_pb2.KeyValue:
-    start = 1
-    while field[start] > 127:
-        start += 1
-    return rpc_pb2.KeyValue.FromString(field[start + 1 :])
+    _, start = read_varint(field, 1)
+    return rpc_pb2.KeyValue.FromString(field[start:])
 
 
 def as_field_3(field: bytes) -> bytes:

@@ -138,19 +138,18 @@ class CommandGroup(click.Group):
         more.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})
         super().__init__(name, **more)
         self._entries = dict(entries or {})
+        self._alone, self.callback = self.callback, None  # click would call it before each subcommand, too
         self.params = [*self.params, *connection_options(hidden=not shows_connection)]
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        return super().parse_args(ctx, normal(args, self.params))
+        words = normal(args, self.params)
+        super().parse_args(ctx, words.copy())
+        if self._alone and ctx._protected_args:  # in `create --dry-run=client job`, the flag is that of `job`
+            ctx.args[:0] = words[: -len(ctx.args) - 1]
+        return ctx.args
 
     def invoke(self, ctx: click.Context) -> Any:
-        callback, self.callback = self.callback, None
-        try:
-            if callback is not None and not ctx._protected_args and not ctx.args:
-                return call(callback, ctx)
-            return super().invoke(ctx)
-        finally:
-            self.callback = callback
+        return call(self._alone, ctx) if self._alone and not ctx._protected_args else super().invoke(ctx)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
         return [*self._entries, *super().list_commands(ctx)]

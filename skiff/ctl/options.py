@@ -10,11 +10,8 @@ from typing import Any
 import click
 from click import Argument, Option
 
+from skiff.ctl.printing.formats import FORMATS, printer
 from skiff.ctl.words import Command, CommandEntry, CommandGroup
-
-FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
-    f"{one}=…|{one}-file=…" for one in ("jsonpath", "go-template", "custom-columns")
-)
 
 
 def _how(ctx: click.Context, option: click.Parameter, value: Any) -> None:
@@ -23,9 +20,11 @@ def _how(ctx: click.Context, option: click.Parameter, value: Any) -> None:
 
 
 def _format(ctx: click.Context, option: click.Parameter, value: str) -> str:
-    """`--template=X` stands for the X of `-o go-template=X`."""
-    template = ctx.meta["template"]
-    return f"{value or 'go-template'}={template}" if template else value
+    """`--template=X` stands for the X of `-o go-template=X`. Raises Failure before a command changes anything."""
+    if template := ctx.meta["template"]:
+        value = f"{value or 'go-template'}={template}"
+    printer(value)
+    return value
 
 
 def commas(ctx: click.Context, option: click.Parameter, words: tuple[str, ...]) -> list[str]:

@@ -7,8 +7,10 @@ from typing import Any
 import click
 
 from skiff.ctl.failures import Failure
-from skiff.ctl.options import FORMATS
 
+FORMATS = "json|yaml|kyaml|name|wide|" + "|".join(
+    f"{one}=…|{one}-file=…" for one in ("jsonpath", "go-template", "custom-columns")
+)
 #: Bytes, since they are for programs: `skiff.pipes` changes control characters in text.
 Printer = Callable[[dict[str, Any]], bytes]
 #: What is said about a change besides, by the value of --dry-run.
@@ -50,7 +52,8 @@ def printer(output: str) -> Printer | None:
         if name == "jsonpath-as-json":
             path = path_of(rest.strip("{}"))
             return lambda obj: documents.to_json(find(path, obj)).encode()
-        text = Path(rest).read_text() if name.endswith("file") else rest
+        # It is kept, since the file may be a pipe.
+        text = asked[output] = asked.get(output) or (Path(rest).read_text() if name.endswith("file") else rest)
         is_strict = asked.get("allow_missing_template_keys") is False
         template = Template(text, is_strict) if kind == "jsonpath" else GoTemplate(text, is_strict)
     except ValueError as error:

@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import os
+
+import pytest
+
 from skiff.ctl.__main__ import run
 from skiff.testing import Cluster
 
@@ -12,3 +16,18 @@ def test_flags_before_a_subcommand_count(cluster: Cluster) -> None:
     assert cluster.get("configmap/dry") is None
     assert run(["-n", "default", "create", "-n", "kube-system", "secret", "generic", "there"]) == 0
     assert cluster.get("secret/there", "kube-system")
+
+
+@pytest.mark.parametrize("output", ["bogus", "jsonpath={.a", "go-template-file=missing"])
+def test_a_wrong_format_is_refused_first(cluster: Cluster, output: str) -> None:
+    assert run(["create", "configmap", "one", "-o", output]) == 1
+    assert cluster.get("configmap/one") is None
+
+
+def test_a_template_from_a_pipe_serves_all_objects(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    reader, writer = os.pipe()
+    os.write(writer, b"{.metadata.name} ")
+    os.close(writer)
+    assert run(["label", "ns", "default", "kube-system", "a=b", f"-o=jsonpath-file=/dev/fd/{reader}"]) == 0
+    os.close(reader)
+    assert capsys.readouterr().out == "default kube-system "

@@ -82,6 +82,7 @@ def _check(given: Obj) -> None:
     no_dry_run = "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)"
     for mistake, is_made in (
         ("must specify one of -f and -k", not (given["filename"] or given["kustomize"])),
+        ("--overwrite=false is not supported; --server-side keeps what others have changed", not given["overwrite"]),
         (no_dry_run, server_side and given["dry_run"] == "client"),
         ("--subresource can only be specified for --server-side", given["subresource"] and not server_side),
         ("--force does not go with --dry-run=server", given["force"] and given["dry_run"] == "server"),

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 
 import pytest
 
@@ -31,3 +32,11 @@ def test_a_template_from_a_pipe_serves_all_objects(cluster: Cluster, capsys: pyt
     assert run(["label", "ns", "default", "kube-system", "a=b", f"-o=jsonpath-file=/dev/fd/{reader}"]) == 0
     os.close(reader)
     assert capsys.readouterr().out == "default kube-system "
+
+
+def test_apply_does_not_overwrite_if_it_is_told_not_to(cluster: Cluster, tmp_path: Path) -> None:
+    (file := tmp_path / "map.yaml").write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}, data: {a: old}}")
+    assert run(["apply", "-f", str(file), "--overwrite=true"]) == 0
+    cluster.patch("configmap/a", {"data": {"a": "theirs"}})
+    assert run(["apply", "-f", str(file), "--overwrite=false"]) == 1
+    assert (cluster.get("configmap/a") or {})["data"] == {"a": "theirs"}

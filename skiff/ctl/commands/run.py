@@ -52,6 +52,8 @@ async def run_command(session: Session, **given: Any) -> int:
     attach = given["attach"] if given["attach"] is not None else given["stdin"] or given["tty"]
     if given["rm"] and not attach:
         raise Failure("--rm should only be used for attached containers")
+    if given["expose"] and attach:
+        raise Failure("--expose does not go with attached containers: use skiffctl expose pod/NAME")
     given["restart"] = given["restart"] or ("OnFailure" if given["stdin"] else "Always")
     pod = pod_of(given)
     if given["dry_run"] != "none" or not attach:

@@ -40,3 +40,8 @@ def test_apply_does_not_overwrite_if_it_is_told_not_to(cluster: Cluster, tmp_pat
     cluster.patch("configmap/a", {"data": {"a": "theirs"}})
     assert run(["apply", "-f", str(file), "--overwrite=false"]) == 1
     assert (cluster.get("configmap/a") or {})["data"] == {"a": "theirs"}
+
+
+def test_run_does_not_pass_over_expose(cluster: Cluster) -> None:
+    assert run(["run", "web", "--image=web", "--port=80", "--expose", "--attach"]) == 1
+    assert cluster.get("pod/web") is None

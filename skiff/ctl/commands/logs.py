@@ -99,6 +99,7 @@ def _parameters(given: dict[str, Any]) -> dict[str, str]:
     if given["since"]:
         parameters["sinceSeconds"] = str(max(1, half_away_from_zero(seconds(given["since"]))))
     more = {"sinceTime": given["since_time"], "limitBytes": given["limit_bytes"]}
+    more["insecureSkipTLSVerifyBackend"] = given["insecure_skip_tls_verify_backend"] and "true"
     return parameters | {name: str(value) for name, value in more.items() if value}
 
 

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
+from unittest import mock
 
 import pytest
 
 from skiff.ctl.__main__ import run
+from skiff.ctl.client import Client
 from skiff.testing import Cluster
+from tests.integration.solo.test_trouble import pod
 
 
 def test_flags_before_a_subcommand_count(cluster: Cluster) -> None:
@@ -45,3 +48,12 @@ def test_apply_does_not_overwrite_if_it_is_told_not_to(cluster: Cluster, tmp_pat
 def test_run_does_not_pass_over_expose(cluster: Cluster) -> None:
     assert run(["run", "web", "--image=web", "--port=80", "--expose", "--attach"]) == 1
     assert cluster.get("pod/web") is None
+
+
+def test_logs_of_a_kubelet_that_is_not_trusted(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.create(pod("web", logs="hello\n"))
+    cluster.wait("pod/web", "Ready")
+    with mock.patch.object(Client, "stream", autospec=True, side_effect=Client.stream) as stream:
+        assert run(["logs", "web", "--insecure-skip-tls-verify-backend", "--prefix"]) == 0
+    assert capsys.readouterr().out == "[pod/web/main] hello\n"
+    assert stream.call_args.args[2] == {"container": "main", "insecureSkipTLSVerifyBackend": "true"}

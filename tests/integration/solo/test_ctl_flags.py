@@ -57,3 +57,10 @@ def test_logs_of_a_kubelet_that_is_not_trusted(cluster: Cluster, capsys: pytest.
         assert run(["logs", "web", "--insecure-skip-tls-verify-backend", "--prefix"]) == 0
     assert capsys.readouterr().out == "[pod/web/main] hello\n"
     assert stream.call_args.args[2] == {"container": "main", "insecureSkipTLSVerifyBackend": "true"}
+
+
+def test_can_i_says_what_the_server_does(cluster: Cluster) -> None:
+    assert run(["create", "rolebinding", "eve", "--clusterrole=cluster-admin", "--user=eve"]) == 0
+    cluster.settle()
+    for what, code in (("namespaces/default", 0), ("namespaces/kube-system", 1), ("nodes/node-1", 1)):
+        assert run(["auth", "can-i", "get", what, "--as=eve"]) == run(["get", what, "--as=eve"]) == code, what

@@ -1,5 +1,6 @@
 """`auth`: who am I, and what may I do. `certificate`: who may have one."""
 
+from itertools import product
 from typing import Any
 
 import click
@@ -73,8 +74,7 @@ async def _list(session: Session, no_headers: bool) -> None:
     status = (await session.client.create(f"{_AUTHORIZATION}/selfsubjectrulesreviews", body))["status"]
     rows = [] if no_headers else [["Resources", "Non-Resource URLs", "Resource Names", "Verbs"]]
     for rule in status.get("resourceRules") or ():
-        for resource in rule.get("resources") or ():
-            group = (rule.get("apiGroups") or [""])[0]
+        for group, resource in product(rule.get("apiGroups") or [""], rule.get("resources") or ()):
             name = f"{resource}.{group}" if group else resource
             rows.append([name, "[]", _words(rule.get("resourceNames")), _words(rule.get("verbs"))])
     for rule in status.get("nonResourceRules") or ():

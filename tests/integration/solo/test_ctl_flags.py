@@ -64,3 +64,14 @@ def test_can_i_says_what_the_server_does(cluster: Cluster) -> None:
     cluster.settle()
     for what, code in (("namespaces/default", 0), ("namespaces/kube-system", 1), ("nodes/node-1", 1)):
         assert run(["auth", "can-i", "get", what, "--as=eve"]) == run(["get", what, "--as=eve"]) == code, what
+
+
+def test_the_list_of_rights_has_all_groups(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    rules = [{"apiGroups": ["", "apps"], "resources": ["deployments"], "verbs": ["get"]}]
+    cluster.apply(
+        {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "a"}, "rules": rules}
+    )
+    assert run(["create", "rolebinding", "eve", "--role=a", "--user=eve"]) == 0
+    cluster.settle()
+    assert run(["auth", "can-i", "--list", "--as=eve"]) == 0
+    assert {"deployments", "deployments.apps"} <= set(capsys.readouterr().out.split())

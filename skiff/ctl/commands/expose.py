@@ -78,7 +78,7 @@ def _ports(obj: dict[str, Any], given: dict[str, Any]) -> list[dict[str, Any]]:
             found += [{"port": number, "protocol": protocol} for protocol in protocols] or [{"port": number}]
         if not found:
             raise Failure(f"--port {given['port']!r} is no port")
-    if not found:
+    if not found and given["cluster_ip"] != "None":
         raise Failure("couldn't find port via --port flag or introspection")
     for number, port in enumerate(found, 1):
         if len(found) > 1:

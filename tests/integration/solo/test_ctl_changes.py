@@ -147,3 +147,10 @@ def test_what_programs_read_is_true(cluster: Cluster, capsys: pytest.CaptureFixt
         ("scale deploy/web --replicas=2 -o jsonpath={.spec.replicas}", "2"),
     ):
         assert (run(words.split()), capsys.readouterr().out) == (0, said)
+
+
+def test_a_headless_service_needs_no_port(cluster: Cluster) -> None:
+    cluster.create(pod("db"))
+    assert run(["expose", "pod/db"]) == 1
+    assert run(["expose", "pod/db", "--cluster-ip=None"]) == 0
+    assert (cluster.get("service/db") or {})["spec"]["clusterIP"] == "None"

@@ -176,7 +176,7 @@ def collected(literals: Sequence[str], files: Sequence[str], environments: Seque
         else:
             pairs.append((key if equals else path.name, path.read_bytes()))
     for name in environments:
-        for line in Path(name).read_text().splitlines():
+        for line in Path(name).read_text("utf-8-sig").split("\n"):
             if line.strip() and not line.lstrip().startswith("#"):
                 key, equals, value = line.lstrip().partition("=")
                 pairs.append((key, (value if equals else os.environ.get(key, "")).encode()))

@@ -143,3 +143,9 @@ def test_the_wrong_shape_is_no_bug_of_this_program(tmp_path: Path, capsys: pytes
     file.write_text("{apiVersion: v1, kind: ConfigMap, metadata: {name: a}}")
     assert run(["patch", "-f", str(file), "--local", "-p", "[{op: remove, path: /data}]"]) == 1
     assert "--type=json" in capsys.readouterr().err
+
+
+def test_an_env_file_from_windows(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    (file := tmp_path / "env").write_bytes("\ufeffA=1\r\nB=x\u2028y\r\n".encode())
+    assert run(["create", "configmap", "x", f"--from-env-file={file}", "--dry-run=client", "-o", "json"]) == 0
+    assert json.loads(capsys.readouterr().out)["data"] == {"A": "1", "B": "x\u2028y"}

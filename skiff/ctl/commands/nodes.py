@@ -12,7 +12,7 @@ from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import RAN, report
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, gone, lasting, listed, parse, patched
+from skiff.ctl.targets import ObjectTarget, at, gone, lasting, listed, parse, patched
 from skiff.ctl.words import Command
 
 _MIRROR = "kubernetes.io/config.mirror"
@@ -163,13 +163,12 @@ async def taint_command(session: Session, words: tuple[str, ...], overwrite: boo
     if not changes:
         raise Failure("at least one taint update is required")
     for node in await _nodes(session, [word for word in words[1:] if word not in changes], given["selector"], all_):
-        taints, what = changed(node, changes, overwrite)
-        patch = {
-            "spec": {"taints": taints or None},
-            "metadata": {"resourceVersion": node["metadata"]["resourceVersion"]},
-        }
-        target = ObjectTarget((await session.catalog()).find("nodes"), "", node["metadata"]["name"])
-        report(await patched(session, target, node, patch, given), what, given["output"], given["dry_run"])
+        with session.failures:
+            taints, what = changed(node, changes, overwrite)
+            version = {"resourceVersion": node["metadata"]["resourceVersion"]}
+            patch = {"metadata": version, "spec": {"taints": taints or None}}
+            after = await patched(session, await at(session, node), node, patch, given)
+            report(after, what, given["output"], given["dry_run"])
 
 
 def changed(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[list[dict[str, Any]], str]:

@@ -154,3 +154,11 @@ def test_a_headless_service_needs_no_port(cluster: Cluster) -> None:
     assert run(["expose", "pod/db"]) == 1
     assert run(["expose", "pod/db", "--cluster-ip=None"]) == 0
     assert (cluster.get("service/db") or {})["spec"]["clusterIP"] == "None"
+
+
+def test_a_taint_is_removed_from_all_nodes_that_have_it(cluster: Cluster) -> None:
+    last = max(cluster.nodes(2))
+    cluster.settle()
+    assert run(["taint", "node", last, "old:NoSchedule"]) == 0
+    assert run(["taint", "nodes", "--all", "old-"]) == 1
+    assert not (cluster.get(f"node/{last}") or {})["spec"].get("taints")

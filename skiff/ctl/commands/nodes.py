@@ -123,8 +123,8 @@ def sorted_out(pods: list[dict[str, Any]], given: dict[str, Any]) -> tuple[list[
 async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], dry_run: str, type_: Any) -> None:
     metadata = pod["metadata"]
     target = ObjectTarget(type_, metadata["namespace"], metadata["name"])
-    what = "deleting" if given["disable_eviction"] else "evicting"
-    click.echo(f"{what} pod {target.namespace}/{target.name}{RAN[dry_run]}")
+    doing, done = ("deleting", "deleted") if given["disable_eviction"] else ("evicting", "evicted")
+    click.echo(f"{doing} pod {target.namespace}/{target.name}{RAN[dry_run]}")
     if dry_run == "client":
         return
     options: dict[str, Any] = {"gracePeriodSeconds": given["grace_period"]} if given["grace_period"] >= 0 else {}
@@ -148,7 +148,7 @@ async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], 
             await session.clock.sleep(_TRY_AGAIN)
     if dry_run == "none":
         await gone(session, target, metadata["uid"])
-        click.echo(f"pod/{target.name} evicted")
+        click.echo(f"pod/{target.name} {done}")
 
 
 @command("taint", "selector output dry-run manager")

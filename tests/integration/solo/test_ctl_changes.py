@@ -162,3 +162,10 @@ def test_a_taint_is_removed_from_all_nodes_that_have_it(cluster: Cluster) -> Non
     assert run(["taint", "node", last, "old:NoSchedule"]) == 0
     assert run(["taint", "nodes", "--all", "old-"]) == 1
     assert not (cluster.get(f"node/{last}") or {})["spec"].get("taints")
+
+
+def test_a_drain_without_evictions_tells_of_none(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.create(pod("db"))
+    cluster.wait("pod/db", "Ready")
+    assert run(["drain", "node-1", "--force", "--disable-eviction"]) == 0
+    assert "pod/db deleted" in capsys.readouterr().out

@@ -25,6 +25,8 @@ RECENT = 600.0
 #: Conditions that mean trouble if they are true, and those that do if they are not. Others may be either.
 _BAD = re.compile("Pressure|Unavailable|Fail|Remaining|Degraded|Stalled|Conflicted")
 _GOOD = re.compile("Ready|Available|Able|Active|Established|Healthy|Synced|Accepted|Programmed|Progressing|Resolved")
+#: What a container has written may look like any cause. Only the kernel's refusal of its program is one.
+_WRITTEN = re.compile(r', after it wrote (?!"exec .*exec format error).*', re.DOTALL)
 _SIDECARS = ".spec.initContainers[?(@.restartPolicy=='Always')]"
 #: Kinds, and the type and path of names without which their objects cannot work.
 _NEEDS = (
@@ -52,9 +54,10 @@ def sentence(words: str, about: Mapping[str, str]) -> str:
 
     `about` has words for it, such as `owner`: the object in which a user can change something.
     """
+    words, about = _WRITTEN.sub("", words), {"last": "".join(_WRITTEN.findall(words)), **about}
     for pattern, text in _MEANINGS:
         if found := re.search(pattern, words.rstrip(), re.DOTALL):  # what a probe answers may end its line
-            return " ".join(text.split()).format_map(defaultdict(str, found.groupdict() | dict(about)))
+            return " ".join(text.split()).format_map(defaultdict(str, found.groupdict() | about))
     return re.sub(r"^\w+: ", "", words)
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from skiff.ctl.__main__ import run
 from skiff.testing import Cluster
+from tests.integration.solo.test_trouble import pod
 
 PODS = """
 apiVersion: apps/v1
@@ -184,3 +185,18 @@ def test_not_all_that_names_a_node_is_a_pod(cluster: Cluster, capsys: pytest.Cap
         {"apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttachment", "metadata": {"name": "a"}, "spec": spec}
     )
     assert why(cluster, capsys, "volumeattachment/a").startswith("No trouble found")
+
+
+@pytest.mark.parametrize(
+    ("line", "sentence"),
+    [
+        ('relation "users" not found', 'Container main ends with exit code 1, after it wrote "relation "users" not'),
+        ("backup: exit code 0", "Container main ends with exit code 1, after"),
+        ("exec /db: exec format error", "Image example.org/db is for other processors"),
+    ],
+)
+def test_the_last_line_of_a_log(cluster: Cluster, capsys: pytest.CaptureFixture[str], line: str, sentence: str) -> None:
+    cluster.create(pod("db", "Never", fate="Failed", after="1", logs=f"{line}\n"))
+    cluster.wait("pod/db", "Ready")
+    cluster.advance(seconds=5)
+    assert why(cluster, capsys, "db").startswith(sentence)

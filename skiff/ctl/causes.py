@@ -57,7 +57,12 @@ def sentence(words: str, about: Mapping[str, str]) -> str:
     words, about = _WRITTEN.sub("", words), {"last": "".join(_WRITTEN.findall(words)), **about}
     for pattern, text in _MEANINGS:
         if found := re.search(pattern, words.rstrip(), re.DOTALL):  # what a probe answers may end its line
-            return " ".join(text.split()).format_map(defaultdict(str, found.groupdict() | about))
+            text, kind = " ".join(text.split()), about.get("owner", "").partition("/")[0]
+            if kind == "job":
+                text = re.sub(": skiffctl set image .*", " in {owner}", text)
+            if kind in ("job", "pod"):  # little of their spec can be changed
+                text = text.replace("in {owner}", "in {owner} (delete it, and create it anew)")
+            return text.format_map(defaultdict(str, found.groupdict() | about))
     return re.sub(r"^\w+: ", "", words)
 
 

@@ -252,3 +252,11 @@ def test_a_pod_waits_for_the_end_of_plain_init_containers_only() -> None:
     assert cause(starting).startswith("the pod is not ready")
     del starting["spec"]["initContainers"][0]["restartPolicy"]
     assert cause(starting).startswith("the pod waits for the end of init container side")
+
+
+def test_what_cannot_be_changed_has_to_be_made_anew() -> None:
+    image, program = "ErrImagePull: not found", 'exec: "slep": not found'
+    job, bare = {"owner": "job/sum"}, {"owner": "pod/db", "container": "db"}
+    assert causes.sentence(image, job).endswith("correct the name in job/sum (delete it, and create it anew)")
+    assert causes.sentence(program, bare).endswith("correct the command in pod/db (delete it, and create it anew)")
+    assert causes.sentence(image, bare).endswith("skiffctl set image pod/db db=IMAGE")

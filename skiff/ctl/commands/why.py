@@ -98,7 +98,7 @@ class Search:
         for child in sorted(children, key=lambda one: one["status"].get("phase") == "Failed"):
             if not child["metadata"].get("deletionTimestamp"):
                 await self.look(child)
-        if kind == "Service" and spec.get("selector"):
+        if kind == "Service":
             return await self._service(obj, children, about)
         wanted = spec.get("replicas", status.get("desiredNumberScheduled", 1))
         found = causes.complaints(obj)  # also with enough pods: they may all be of the old version
@@ -142,6 +142,10 @@ class Search:
     async def _service(self, service: Obj, chosen: list[Obj], about: dict[str, str]) -> None:
         """A Service whose pods are well."""
         place, name = service["metadata"]["namespace"], service["metadata"]["name"]
+        if not service["spec"].get("selector"):
+            slices = await self._read("endpointslices", place, labels=f"kubernetes.io/service-name={name}")
+            is_empty = slices is not None and not any(one.get("endpoints") for one in slices)
+            return await self._tell("no endpoints" if is_empty else "", about, place)
         if (pods := chosen or await self._read("pods", place)) is not None:
             words = "" if chosen else "no pod has all labels that the Service selects"
             await self._tell(causes.unreached(service, pods) or words, about, place)

@@ -200,3 +200,12 @@ def test_the_last_line_of_a_log(cluster: Cluster, capsys: pytest.CaptureFixture[
     cluster.wait("pod/db", "Ready")
     cluster.advance(seconds=5)
     assert why(cluster, capsys, "db").startswith(sentence)
+
+
+def test_a_service_without_a_selector_needs_endpoints(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.apply("{apiVersion: v1, kind: Service, metadata: {name: db}, spec: {ports: [{port: 80}]}}\n")
+    assert why(cluster, capsys, "svc/db").startswith("Service/db has no selector and no endpoints")
+    metadata = {"name": "db", "labels": {"kubernetes.io/service-name": "db"}}
+    body = {"addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"]}], "ports": [{"port": 80}]}
+    cluster.apply({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata, **body})
+    assert why(cluster, capsys, "svc/db").startswith("No trouble found")

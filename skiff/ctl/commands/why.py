@@ -15,8 +15,9 @@ from skiff.ctl.describe.pieces import last_seen
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
 from skiff.ctl.pods import selector_of
+from skiff.ctl.printing.formats import name_of
 from skiff.ctl.session import Session
-from skiff.ctl.targets import events_of, known, parse
+from skiff.ctl.targets import events_of, known, listed, parse
 
 #: Who takes longer to answer listens, at least.
 _PATIENCE = 3.0
@@ -31,20 +32,19 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
     skiffctl why hello-1           a pod
     skiffctl why deploy/hello      or a service, an ingress, a claim, a job, a node, …
     """
-    if not words:
-        pods = (await session.client.get(f"/api/v1/namespaces/{session.namespace}/pods"))["items"]
-        if not (words := tuple(f"pod/{one['metadata']['name']}" for one in pods)):
-            raise Failure(f"there are no pods in {session.namespace}: name an object, such as deploy/hello")
+    targets = parse(words or ["pods"], await session.catalog(), session.namespace, "pods" if len(words) == 1 else "")
+    if not (objects := [obj for target in targets for obj in await listed(session, target)]):
+        raise Failure(f"there are no pods in {session.namespace}: name an object, such as deploy/hello")
     well: list[str] = []
-    for target in parse(words, await session.catalog(), session.namespace, "pods" if len(words) == 1 else ""):
+    for obj in objects:
         search = Search(session)
         try:
-            await search.look(await session.client.get(target.path))
-            well += [str(target), *search.seen]
+            await search.look(obj)
+            well += [name_of(obj), *search.seen]
         except Trouble as found:
             sentence, said = found.args
-            if session.flags.namespace and target.namespace:
-                sentence = sentence.replace("skiffctl", f"skiffctl -n {target.namespace}")
+            if session.flags.namespace and obj["metadata"].get("namespace"):
+                sentence = sentence.replace("skiffctl", f"skiffctl -n {session.namespace}")
             click.echo(sentence[0].upper() + sentence[1:] + (f"\n  {said}" if said else ""))
     if well:
         click.echo(f"No trouble found; looked at {', '.join(dict.fromkeys(well))}")

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+from typing import Any
+
 import pytest
 
 from skiff.ctl.__main__ import run
+from skiff.ctl.commands.why import Search
 from skiff.testing import Cluster
 from tests.integration.solo.test_trouble import pod
 
@@ -209,3 +213,18 @@ def test_a_service_without_a_selector_needs_endpoints(cluster: Cluster, capsys: 
     body = {"addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"]}], "ports": [{"port": 80}]}
     cluster.apply({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata, **body})
     assert why(cluster, capsys, "svc/db").startswith("No trouble found")
+
+
+def test_a_pod_that_goes_meanwhile_hides_no_other(
+    cluster: Cluster, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster.apply(pod("a"), pod("b"), pod("c", fate="ImagePullBackOff"))
+    look = Search.look
+
+    async def slowly(search: Search, obj: dict[str, Any]) -> None:
+        if obj["metadata"]["name"] == "a":
+            assert await asyncio.to_thread(run, ["delete", "pod", "b", "--force"]) == 0
+        await look(search, obj)
+
+    monkeypatch.setattr(Search, "look", slowly)
+    assert "pod/c: " in why(cluster, capsys)

@@ -283,8 +283,10 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
     learner = Learner(session)
     lesson = _read(name, learner, yes)
     with contextlib.ExitStack() as ends:
-        cluster, kubeconfig = None, learner.kubeconfig if here else {}
-        if not here:
+        if here:
+            agree_to_cluster(session, learner, yes)
+            cluster, kubeconfig = None, learner.kubeconfig
+        else:
             folder = ends.enter_context(tempfile.TemporaryDirectory())
             host = ends.enter_context(contextlib.closing(Host()))
             cluster = ends.enter_context(contextlib.closing(Cluster(host.connect(), Path(folder))))

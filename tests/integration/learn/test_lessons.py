@@ -253,3 +253,13 @@ def test_a_strangers_lesson_that_tidies_up_can_begin_again(cluster: Cluster, tmp
         text.write("\n## Tidy up\n\n```\ntrue\n```\n")
     assert run(["learn", "start", str(folder), "--yes"]) == 0
     assert run(["learn", "reset"]) == 0
+
+
+def test_a_rehearsal_asks_before_it_uses_a_strange_cluster(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    clusters = [{"name": "work", "cluster": {"server": "https://127.0.0.2:1"}}]
+    contexts = [{"name": "work", "context": {"cluster": "work", "user": "me"}}]
+    users = [{"name": "me", "user": {"token": "a"}}]
+    document = {"clusters": clusters, "contexts": contexts, "users": users, "current-context": "work"}
+    (file := tmp_path / "kubeconfig").write_text(json.dumps(document))
+    assert run(["learn", "test", "first-pod", "--here", f"--kubeconfig={file}"]) == 1
+    assert "Go on?" in capsys.readouterr().err

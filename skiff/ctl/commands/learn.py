@@ -292,5 +292,10 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
             cluster = ends.enter_context(contextlib.closing(Cluster(host.connect(), Path(folder))))
             cluster.play(cpu="1m", memory="1Mi")  # without it, there would be no metrics
             kubeconfig = json.loads(cluster.kubeconfig.read_text())
-        Stage(lesson, kubeconfig, lesson.is_ours or whole_cluster).rehearse(cluster)
+        stage = Stage(lesson, kubeconfig, lesson.is_ours or whole_cluster)
+        try:
+            stage.rehearse(cluster)
+        except BaseException:  # also Ctrl-C: nothing else would remove the scene
+            stage.close()
+            raise
     click.echo("The check refuses the scene, and accepts the solution.")

@@ -263,3 +263,10 @@ def test_a_rehearsal_asks_before_it_uses_a_strange_cluster(tmp_path: Path, capsy
     (file := tmp_path / "kubeconfig").write_text(json.dumps(document))
     assert run(["learn", "test", "first-pod", "--here", f"--kubeconfig={file}"]) == 1
     assert "Go on?" in capsys.readouterr().err
+
+
+def test_a_rehearsal_that_fails_leaves_nothing(cluster: Cluster, tmp_path: Path) -> None:
+    folder = strange(tmp_path / "strange", 'goal(False, "Never.")\n')
+    (folder / "scene.sh").write_text("false\n")
+    assert run(["learn", "test", str(folder), "--here", "--yes"]) == 1
+    assert cluster.get("namespace/learn-strange") is None

@@ -239,10 +239,8 @@ async def current(session: Session, given: Mapping[str, Any]) -> AsyncIterator[t
         raise Failure("--local needs files, by -f or -k")
     for _, obj in manifests(session, given):
         group, _, version = obj["apiVersion"].rpartition("/")
-        yield (
-            ObjectTarget(Resource(group, version, "", obj["kind"], False, ()), "", obj["metadata"].get("name", "")),
-            obj,
-        )
+        type_ = Resource(group, version, "", obj["kind"], False, ())
+        yield ObjectTarget(type_, "", obj["metadata"].get("name", "")), obj
 
 
 async def watched(

@@ -43,10 +43,7 @@ def normal(arguments: Sequence[str], options: Sequence[click.Parameter]) -> list
             return [*given, *arguments[place:]]
         name, equals, value = word.partition("=")
         if equals and name in flags and value.lower() in ("true", "false", "1", "0"):
-            if value.lower() in ("true", "1"):
-                given.append(name)
-            else:
-                given += flags[name].secondary_opts[:1]
+            given += [name] if value.lower() in ("true", "1") else flags[name].secondary_opts[:1]
         elif equals and len(name) == 2 and name in with_value:
             given += [name, value]
         else:
@@ -91,7 +88,6 @@ class Command(click.Command):
     """A command whose function gets a Session as its first argument, and may be a coroutine function."""
 
     def __init__(self, *args: Any, **more: Any) -> None:
-        more.setdefault("context_settings", {"help_option_names": ["-h", "--help"]})
         super().__init__(*args, **more)
         taken = {name for option in self.params for name in option.opts}
         shared = [option for option in connection_options(hidden=True) if not taken & set(option.opts)]

@@ -56,15 +56,14 @@ def _question(catalog: Catalog, words: tuple[str, ...], namespace: str, subresou
     attributes = {"verb": verb, "namespace": namespace, "name": name or "".join(words[2:3])}
     attributes |= {"group": "*" if kind == "*" else "", "resource": kind}
     try:
-        found = catalog.find(kind) if kind != "*" else None
+        if kind != "*":
+            found = catalog.find(kind)
+            attributes |= {"group": found.group, "resource": found.plural}
+            if not found.namespaced:  # as the server sees a request: only a namespace is in one, in itself
+                attributes["namespace"] = attributes["name"] if found.kind == "Namespace" else ""
+                click.echo(f"Warning: resource '{found.plural}' is not namespace scoped\n", err=True)
     except UnknownResource:
-        found = None
         click.echo(f"Warning: the server doesn't have a resource type '{kind}'\n", err=True)
-    if found is not None:
-        attributes |= {"group": found.group, "resource": found.plural}
-        if not found.namespaced:  # as the server sees a request: only a namespace is in one, in itself
-            attributes["namespace"] = attributes["name"] if found.kind == "Namespace" else ""
-            click.echo(f"Warning: resource '{found.plural}' is not namespace scoped\n", err=True)
     return {"resourceAttributes": attributes | ({"subresource": subresource} if subresource else {})}
 
 

@@ -52,11 +52,10 @@ def _selector(obj: dict[str, Any]) -> dict[str, str]:
     if obj["kind"] == "Pod":
         found = obj["metadata"].get("labels")
     else:
-        found = (obj.get("spec") or {}).get("selector")
-        if found and ("matchLabels" in found or "matchExpressions" in found):
-            if found.get("matchExpressions"):
-                raise Failure("couldn't convert expressions to a map of labels; use --selector")
-            found = found["matchLabels"]
+        selector = (obj.get("spec") or {}).get("selector") or {}
+        if selector.get("matchExpressions"):
+            raise Failure("couldn't convert expressions to a map of labels; use --selector")
+        found = selector.get("matchLabels", selector)
     if not found:
         raise Failure("couldn't retrieve selectors via --selector flag or introspection")
     return dict(found)

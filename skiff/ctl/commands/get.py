@@ -134,10 +134,7 @@ class _Get:
         if kind == "custom-columns-file":
             heads, paths = (line.split() for line in Path(rest).read_text().splitlines()[:2])
             rest = ",".join(f"{head}:{path}" for head, path in zip(heads, paths, strict=False))
-        try:
-            return CustomColumns(rest)
-        except ValueError as error:
-            raise Failure(str(error)) from None
+        return CustomColumns(rest)
 
     async def _tables(self, targets: list[ObjectTarget]) -> None:
         types = list(dict.fromkeys(one.type for one in targets))

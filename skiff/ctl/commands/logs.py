@@ -1,7 +1,6 @@
 """`logs`: prints the output of one or several containers, once or continuously."""
 
 import asyncio
-import sys
 from typing import Any
 
 import click
@@ -113,19 +112,14 @@ async def _copy(
     try:
         async for chunk in session.client.stream(path, {"container": container, **parameters}):
             if not prefix:
-                _write(chunk)
+                click.echo(chunk, nl=False)
                 continue
             *whole, rest = (rest + chunk).split(b"\n")
-            _write(b"".join(prefix + line + b"\n" for line in whole))
+            click.echo(b"".join(prefix + line + b"\n" for line in whole), nl=False)
         if rest:
-            _write(prefix + rest + b"\n")
+            click.echo(prefix + rest)
     except StatusError as error:
         if not given["ignore_errors"]:
             raise
         for line in lines(error) or ():
             click.echo(line, err=True)
-
-
-def _write(data: bytes) -> None:
-    sys.stdout.buffer.write(data)
-    sys.stdout.buffer.flush()

@@ -7,12 +7,11 @@ from typing import Any
 import click
 
 from apimachinery.errors import StatusError
-from kubeclient.rest import MERGE
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
 from skiff.ctl.printing.formats import RAN, report
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, at, gone, lasting, listed, parse, patched
+from skiff.ctl.targets import ObjectTarget, at, gone, listed, parse, patched
 from skiff.ctl.words import Command
 
 _MIRROR = "kubernetes.io/config.mirror"
@@ -29,15 +28,12 @@ async def _nodes(session: Session, names: Sequence[str], selector: str, every: b
 
 
 async def _mark(session: Session, node: dict[str, Any], closed: bool, dry_run: str) -> None:
-    name = node["metadata"]["name"]
     word = "cordoned" if closed else "uncordoned"
     if bool((node.get("spec") or {}).get("unschedulable")) == closed:
-        click.echo(f"node/{name} already {word}")
+        report(node, f"already {word}")
         return
-    if dry_run != "client":
-        patch = {"spec": {"unschedulable": True if closed else None}}
-        await session.client.patch(f"/api/v1/nodes/{name}", patch, MERGE, lasting(dry_run, "skiffctl"))
-    click.echo(f"node/{name} {word}{RAN[dry_run]}")
+    patch, how = {"spec": {"unschedulable": closed or None}}, {"dry_run": dry_run, "field_manager": "skiffctl"}
+    report(await patched(session, await at(session, node), node, patch, how), word, dry_run=dry_run)
 
 
 def _declare(name: str, summary: str) -> Command:

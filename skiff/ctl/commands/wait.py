@@ -75,7 +75,7 @@ async def _until(session: Session, target: ObjectTarget, judge: Judge | None, is
 
 
 def judge_of(wish: str) -> Judge:
-    """Raises Failure for an invalid condition."""
+    """Raises Failure for an invalid condition, ValueError for an invalid path."""
     kind, _, rest = wish.partition("=")
     if wish.lower() == "create":
         return bool
@@ -87,10 +87,7 @@ def judge_of(wish: str) -> Judge:
         text, *wanted = re.split("(?<!=)=(?!=)", rest)
         if not text or len(wanted) > 1:
             raise Failure(f"write it like jsonpath='{{.status.readyReplicas}}'=3 or without =3, not {rest}")
-        try:
-            path = path_of(text.removeprefix("{").removesuffix("}"))
-        except ValueError as error:
-            raise Failure(str(error)) from None
+        path = path_of(text.removeprefix("{").removesuffix("}"))
         if not wanted:
             return lambda obj: bool(find(path, obj))
         return lambda obj: [shown(one) for one in find(path, obj)] == [wanted[0].strip("'\"")]

@@ -7,6 +7,7 @@ import difflib
 import os
 import shlex
 import subprocess
+from collections.abc import Sequence
 from functools import reduce
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -17,7 +18,8 @@ import click
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from apimachinery.patch import merge_patch
-from kubeclient.catalog import UnknownResource
+from kubeclient.catalog import Catalog, UnknownResource
+from kubeclient.discovery import Resource
 from kubeclient.rest import APPLY, MERGE, STRATEGIC
 from skiff.ctl import three_way
 from skiff.ctl.commands.delete import make_room
@@ -25,15 +27,22 @@ from skiff.ctl.failures import Failure, Said
 from skiff.ctl.options import command, group
 from skiff.ctl.printing.documents import list_of, to_yaml, without_managed_fields
 from skiff.ctl.printing.formats import printer, report
-from skiff.ctl.pruning import Pruning
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, at, chosen, for_creation, lasting, manifests, patched
+from skiff.ctl.targets import ObjectTarget, at, chosen, deletion, for_creation, lasting, listed, manifests, patched
 from skiff.ctl.three_way import LAST_APPLIED
 
 CLIENT_SIDE = "skiffctl-client-side-apply"
 #: Servers let only this manager take over fields that were applied without --server-side.
 SERVER_SIDE = "kubectl"
 _TRIES = 9
+#: What --prune looks at without --prune-allowlist.
+_PRUNED = {
+    "v1": "ConfigMap Endpoints Namespace PersistentVolume PersistentVolumeClaim Pod ReplicationController Secret "
+    "Service",
+    "batch/v1": "Job CronJob",
+    "networking.k8s.io/v1": "Ingress",
+    "apps/v1": "DaemonSet Deployment ReplicaSet StatefulSet",
+}
 _MEMORY: Obj = {"manager": "kubectl-last-applied", "operation": "Apply", "fieldsType": "FieldsV1"}
 _MEMORY["fieldsV1"] = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}}}
 
@@ -44,7 +53,6 @@ _MEMORY["fieldsV1"] = {"f:metadata": {"f:annotations": {f"f:{LAST_APPLIED}": {}}
 @click.option("--force", is_flag=True, help="Delete what cannot be changed like this, and create it anew.")
 @click.option("--prune", is_flag=True, help="Delete what was applied earlier, and is in the files no longer.")
 @click.option("--prune-allowlist", multiple=True, help="Prune only these types, as core/v1/ConfigMap.")
-@click.option("--applyset", default="", help="Secret, or TYPE/NAME, that remembers what --prune may delete.")
 @click.option("--overwrite/--no-overwrite", default=True, hidden=True)
 @click.option("--openapi-patch/--no-openapi-patch", default=True, hidden=True)
 async def apply_command(session: Session, **given: Any) -> None:
@@ -57,8 +65,8 @@ async def apply_command(session: Session, **given: Any) -> None:
     """
     _check(given)
     objects = manifests(session, given)
-    await session.catalog()  # if the server refuses this, it is said once, not for each object
-    pruning = await Pruning.begin(session, given, [obj for _, obj in objects]) if given["prune"] else None
+    catalog = await session.catalog()  # if the server refuses this, it is said once, not for each object
+    pruned = _pruned_types(catalog, given["prune_allowlist"], session.flags.namespace) if given["prune"] else []
     shape, done = printer(given["output"]), []
     for place, obj in objects:
         with session.failures.at(place):
@@ -71,13 +79,38 @@ async def apply_command(session: Session, **given: Any) -> None:
             done.append(answer)
     if shape is not None and done:
         click.echo(shape(done[0] if len(done) == 1 else list_of(done)), nl=False)
-    if pruning and not session.failures.met:
-        await pruning.finish(done)
+    if not session.failures.met:
+        await _prune(session, given, pruned, done)
+
+
+def _pruned_types(catalog: Catalog, allowed: Sequence[str], namespace: str | None) -> list[Resource]:
+    if any(word.count("/") != 2 for word in allowed):
+        raise Failure("write --prune-allowlist as GROUP/VERSION/KIND, such as core/v1/ConfigMap")
+    if allowed:
+        return [catalog.of_kind(*word.removeprefix("core/").rpartition("/")[::2]) for word in allowed]
+    types = [catalog.of_kind(version, kind) for version, kinds in _PRUNED.items() for kind in kinds.split()]
+    # kubectl warns that it will do so, too: or other namespaces would go as a whole.
+    return [one for one in types if one.namespaced or not namespace]
+
+
+async def _prune(session: Session, given: Obj, types: list[Resource], applied: list[Obj]) -> None:
+    """Deletes what was applied earlier and is not among `applied`, in their namespaces and that of --namespace."""
+    kept = {one["metadata"].get("uid") for one in applied}
+    places = {session.flags.namespace, *(one["metadata"].get("namespace") for one in applied)}
+    for type_ in sorted(types, key=lambda one: not one.namespaced):
+        for place in sorted(filter(None, places)) if type_.namespaced else [""]:
+            for obj in await listed(session, ObjectTarget(type_, place), given["selector"]):
+                if obj["metadata"]["uid"] in kept or LAST_APPLIED not in (obj["metadata"].get("annotations") or {}):
+                    continue
+                if given["dry_run"] != "client":
+                    path = type_.path(place, obj["metadata"]["name"])
+                    await session.client.delete(path, deletion(given), lasting(given["dry_run"]))
+                report(obj, "pruned", given["output"], given["dry_run"])
 
 
 def _check(given: Obj) -> None:
     """Raises Failure for flags that do not go together."""
-    server_side, prune, applyset = given["server_side"], given["prune"], given["applyset"]
+    server_side, prune = given["server_side"], given["prune"]
     chosen_ones = given["all_"] or given["selector"]
     no_dry_run = "--dry-run=client doesn't work with --server-side (did you mean --dry-run=server instead?)"
     for mistake, is_made in (
@@ -87,16 +120,8 @@ def _check(given: Obj) -> None:
         ("--subresource can only be specified for --server-side", given["subresource"] and not server_side),
         ("--force does not go with --dry-run=server", given["force"] and given["dry_run"] == "server"),
         ("--force does not go with --server-side", given["force"] and server_side),
-        ("--applyset requires --prune, without --all and --selector", applyset and (chosen_ones or not prune)),
-        ("--applyset prunes all types, and --prune-allowlist only some", applyset and given["prune_allowlist"]),
-        (
-            "all resources selected for prune without explicitly passing --all",
-            not (not prune or applyset or chosen_ones),
-        ),
-        (
-            "--prune finds what was applied with --server-side only by --applyset",
-            prune and server_side and not applyset,
-        ),
+        ("all resources selected for prune without explicitly passing --all", prune and not chosen_ones),
+        ("--prune does not find what was applied with --server-side", prune and server_side),
     ):
         if is_made:
             raise Failure(mistake)

@@ -35,6 +35,8 @@ async def delete_command(session: Session, **given: Any) -> None:
     skiffctl delete pod/x --grace-period=0 --force
     """
     if given["raw"]:
+        if given["dry_run"] != "none":
+            raise Failure("--raw does not go with --dry-run: add ?dryRun=All to the path")
         await session.client.delete(given["raw"])
         return
     ignores_missing, dry_run = given["ignore_not_found"], given["dry_run"]

@@ -219,21 +219,11 @@ def test_what_the_files_have_no_longer_is_pruned(cluster: Cluster, tmp_path: Pat
     assert apply(_map("b"), "-l", "app=shop", "--prune-allowlist=core/v1/Secret") == ["a", "b", "f"]
     assert apply(_map("b"), "-l", "app=shop", "--dry-run=server") == ["a", "b", "f"]
     assert apply(_map("b"), "-l", "app=shop") == ["b", "f"]
-    sets = [f"-n={cluster.namespace}", "--applyset=shop"]
-    assert apply(_map("c") + _map("d"), *sets, "--server-side") == ["b", "c", "d", "f"]
-    assert apply(_map("d"), *sets) == ["b", "d", "f"]
     assert run(["apply", "-f", str(file), "--prune"]) == 1
-    assert run(["apply", "-f", str(file), "--prune", *sets[:1], "--applyset=configmaps/f"]) == 1
-    file.write_text(_map("e"))
-    assert run(["apply", "-f", str(file), "--prune", *sets, "--prune-allowlist=core/v1/Secret"]) == 1
-    # One of its kinds is not served now, as when its own server is down.
-    notes = {"applyset.kubernetes.io/contains-group-kinds": "ConfigMap,Ship.example.com"}
-    cluster.patch("secret/shop", {"metadata": {"annotations": notes}})
-    assert run(["apply", "-f", str(file), "--prune", *sets]) == 1
-    assert cluster.get("configmap/d") is not None
+    assert run(["apply", "-f", str(file), "--prune", "--all", "--server-side"]) == 1
     file.write_text("{apiVersion: v1, kind: Namespace, metadata: {name: other}}")
     assert run(["apply", "-f", str(file)]) == 0
-    assert apply(_map("a"), "--all", sets[0]) == ["a", "f"]
+    assert apply(_map("a"), "--all", f"-n={cluster.namespace}") == ["a", "f"]
     assert (cluster.get("namespace/other") or {})["status"]["phase"] == "Active"
 
 

@@ -22,6 +22,12 @@ def test_flags_before_a_subcommand_count(cluster: Cluster) -> None:
     assert cluster.get("secret/there", "kube-system")
 
 
+def test_a_dry_run_deletes_nothing_by_its_path(cluster: Cluster) -> None:
+    assert run(["create", "configmap", "one"]) == 0
+    assert run(["delete", f"--raw=/api/v1/namespaces/{cluster.namespace}/configmaps/one", "--dry-run=server"]) == 1
+    assert cluster.get("configmap/one")
+
+
 @pytest.mark.parametrize("output", ["bogus", "jsonpath={.a", "go-template-file=missing"])
 def test_a_wrong_format_is_refused_first(cluster: Cluster, output: str) -> None:
     assert run(["create", "configmap", "one", "-o", output]) == 1

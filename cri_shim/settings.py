@@ -9,6 +9,7 @@ import shutil
 import subprocess
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 from component_base import mount_table
@@ -82,13 +83,9 @@ def detect_traits(*, systemd_cgroup: bool) -> HostTraits:
         facts = dict(line.split(":", 1) for line in file)
     effective, bounding = int(facts["CapEff"], 16), int(facts["CapBnd"], 16)
     version = 2 if os.path.exists(f"{CGROUPS}/cgroup.controllers") else 1
-    floor = None
-    if not effective >> CAP_SYS_RESOURCE & 1:
-        with open("/proc/self/oom_score_adj", encoding="ascii") as file:
-            floor = int(file.read())
+    floor = None if effective >> CAP_SYS_RESOURCE & 1 else int(Path("/proc/self/oom_score_adj").read_text())
     if version == 2:
-        with open(f"{CGROUPS}/cgroup.controllers", encoding="ascii") as file:
-            hugetlb = "hugetlb" in file.read().split()
+        hugetlb = "hugetlb" in Path(CGROUPS, "cgroup.controllers").read_text().split()
         swap = os.path.exists("/proc/swaps")
     else:
         hugetlb = os.path.isdir(f"{CGROUPS}/hugetlb")

@@ -2,6 +2,8 @@
 
 import asyncio
 from collections.abc import Mapping
+from functools import partial
+from pathlib import Path
 
 from component_base.last_figures import LastFigures
 from component_base.rpc import Code, RpcError
@@ -134,10 +136,9 @@ class Stats:
         """Reads /proc of any process in the pod's network, which is faster than entering the network."""
         members = self._core.store.containers_of(record.id)
         pid = record.pid or next((each.pid for each in members if each.state == cri.CONTAINER_RUNNING), 0)
-        if pid:
-            return await asyncio.to_thread(_read_network, f"/proc/{pid}/net/dev")
+        read = partial(Path(f"/proc/{pid or 'thread-self'}/net/dev").read_text, "ascii", "replace")
         try:
-            return await linux_syscalls.in_netns(record.netns, lambda: _read_network("/proc/thread-self/net/dev"))
+            return await (asyncio.to_thread(read) if pid else linux_syscalls.in_netns(record.netns, read))
         except OSError:  # the pod is ending
             return ""
 
@@ -151,11 +152,3 @@ def fill_memory(memory: cri.MemoryUsage, usage: CgroupUsage, now: int) -> None:
     memory.major_page_faults.value = usage.major_page_faults
     if usage.limit:
         memory.available_bytes.value = max(0, usage.limit - usage.working_set)
-
-
-def _read_network(path: str) -> str:
-    try:
-        with open(path, encoding="ascii", errors="replace") as file:
-            return file.read()
-    except OSError:
-        return ""

@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from pathlib import Path
 
 from component_base.mounting import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, unmount
 from cri_shim.oci.oci_spec import BindMount
@@ -26,10 +27,13 @@ def resolver_text(config: cri.DNSConfig) -> str | None:
 def prepare(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig) -> None:
     root = settings.sandbox_root(sandbox_id)
     os.makedirs(root, mode=0o711, exist_ok=True)
-    _write(os.path.join(root, "hostname"), f"{config.hostname or os.uname().nodename}\n")
-    _write(os.path.join(root, "hosts"), _host_file("/etc/hosts"))
-    wanted = resolver_text(config.dns_config) if config.HasField("dns_config") else None
-    _write(os.path.join(root, "resolv.conf"), _host_file("/etc/resolv.conf") if wanted is None else wanted)
+    for name, text in (
+        ("hostname", f"{config.hostname or os.uname().nodename}\n"),
+        ("hosts", _host_file("/etc/hosts")),
+        ("resolv.conf", resolver_text(config.dns_config) or _host_file("/etc/resolv.conf")),
+    ):
+        Path(root, name).write_text(text, "utf-8")
+        Path(root, name).chmod(0o644)
     if config.linux.security_context.namespace_options.ipc != cri.NODE:
         shm = _shm(settings, sandbox_id)
         if not os.path.ismount(shm):
@@ -68,13 +72,6 @@ def _shm(settings: ShimSettings, sandbox_id: str) -> str:
 
 def _host_file(path: str) -> str:
     try:
-        with open(path, encoding="utf-8", errors="replace") as file:
-            return file.read()
+        return Path(path).read_text("utf-8", "replace")
     except FileNotFoundError:
         return ""
-
-
-def _write(path: str, text: str) -> None:
-    with open(path, "w", encoding="utf-8") as file:
-        file.write(text)
-    os.chmod(path, 0o644)

@@ -119,6 +119,7 @@ class Players:
         if not await self._write(self._client.patch, f"{LEASES}/{name}", lease, MERGE, once=True):
             await self._write(self._client.create, LEASES, lease, once=True)  # somebody has deleted it
         node = self._nodes.get(name)
+        self._on_node(None, node)  # an answer may have failed; it is not just repeated, since the order may change
         if node is not None and any(one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions):
             # The node controller has given up the node and called its pods unready: the node says how they are.
             status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
@@ -134,11 +135,10 @@ class Players:
             return
         for volume, order in node_folders.notes(new.metadata.annotations).items():
             if order in node_folders.ORDERS:
-                is_made = order == node_folders.MAKE
-                answer = node_folders.made(f"/played/{volume}") if is_made else node_folders.GONE
+                answer = node_folders.made(f"/played/{volume}") if order == node_folders.MAKE else node_folders.GONE
                 change = {"metadata": {"annotations": {node_folders.PREFIX + volume: answer}}}
                 path = f"/api/v1/nodes/{new.metadata.name}/status"
-                spawn(self._write(self._client.patch, path, change, MERGE), f"volume {volume}")
+                spawn(self._write(self._client.patch, path, change, MERGE, once=True), f"volume {volume}")
 
     # Pods
 

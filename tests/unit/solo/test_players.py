@@ -6,9 +6,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from apimachinery.errors import internal
+from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, PREFIX, made
 from solo import toolbox
 from solo.clock import ClusterClock
-from solo.players import RETRY_SECONDS, Players
+from solo.players import BEAT_SECONDS, RETRY_SECONDS, Players
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.turns import settled
 
@@ -28,3 +29,29 @@ async def test_a_pod_starts_though_its_settings_could_not_be_read_at_first(monke
     for task in asyncio.all_tasks() - before:
         task.cancel()
     assert api.status(path).get("phase") == "Running"
+
+
+@pytest.mark.parametrize(("later", "answer"), [(MAKE, made("/played/pvc-1")), (DISCARD, GONE)])
+async def test_a_folder_gets_the_answer_to_its_last_order(
+    later: str, answer: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    api, clock = FakeApi(), ClusterClock(asyncio.get_running_loop())
+    before = asyncio.all_tasks()
+    players = Players(api, clock)  # type: ignore[arg-type]
+    await players.start()
+    await players.add(["node-1"], {}, {})
+    path, key, write = "/api/v1/nodes/node-1", f"{PREFIX}pvc-1", api.patch
+    patch = AsyncMock(side_effect=internal("a webhook does not answer"))
+    monkeypatch.setattr(api, "patch", patch)
+    await write(path, {"metadata": {"annotations": {key: MAKE}}})
+    await settled()
+    patch.side_effect = write
+    if later != MAKE:
+        await write(path, {"metadata": {"annotations": {key: later}}})
+        await settled()
+    clock.shift(BEAT_SECONDS)
+    clock.ring()
+    await settled()
+    for task in asyncio.all_tasks() - before:
+        task.cancel()
+    assert api.objects[path]["metadata"]["annotations"] == {key: answer}

@@ -178,10 +178,11 @@ class ContainerdEvents:
         await self._delete_task(record.id)
 
     async def _look_again(self, record: ContainerRecord, running: Running) -> None:
-        """containerd waits two seconds for a state, so this never spins."""
         try:
             async with running.lock:
                 task = await self._containerd.task(record.id)
+            if task is not None and task.status == pb.UNKNOWN:
+                await self._core.clock.sleep(RETRY_SECONDS)
             if record.id in self._core.store.containers:
                 await self._reconcile_container(record, task)
         except RpcError as error:

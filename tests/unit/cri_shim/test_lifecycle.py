@@ -130,6 +130,15 @@ async def test_a_container_that_starts_while_others_are_looked_at_goes_on(listed
     assert (new.state, containerd.kill.called) == (cri.CONTAINER_RUNNING, False)
 
 
+async def test_a_state_that_stays_unknown_is_asked_for_after_pauses() -> None:
+    events = events_of(ContainerRecord(id="c", sandbox_id="s", config=b"", started_at=1), ManualClock())
+    asked = cast(Any, events)._containerd.tasks = AsyncMock(return_value={"c": pb.Process(status=pb.UNKNOWN)})
+    await events.reconcile()
+    for _ in range(20):
+        await asyncio.sleep(0)
+    assert asked.call_count == 2
+
+
 async def test_a_pod_that_starts_while_others_are_looked_at_goes_on() -> None:
     events = events_of(ContainerRecord(id="old", sandbox_id="s", config=b""), ManualClock())
     store = events._core.store

@@ -13,8 +13,8 @@ from cri_shim.core import Core
 from cri_shim.images.shared_images import SharedImages
 
 T = TypeVar("T")
-#: How long the start of a container waits for a backend's program that has gone away.
-RESTART_SECONDS = 30.0
+#: How long the shim's own start, and that of a container, waits for a backend's program that is away.
+RESTART_SECONDS = 60.0
 
 
 class Events(Protocol):

@@ -72,9 +72,7 @@ def check_write(exchange: Exchange) -> None:
 
 
 def _manager(name: str) -> list[FieldError]:
-    found = []
-    if len(name.encode()) > MAX_MANAGER:
-        found.append(fields.too_long(Path("fieldManager"), name, MAX_MANAGER))
+    found = [fields.too_long(Path("fieldManager"), name, MAX_MANAGER)] if len(name.encode()) > MAX_MANAGER else []
     for char in name:
         if char != " " and unicodedata.category(char)[0] in "CZ":
             found.append(fields.invalid(Path("fieldManager"), name, f"invalid character U+{ord(char):04X}"))

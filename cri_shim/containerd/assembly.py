@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from component_base.http2.channel import Http2Channel
-from cri_shim.assembly import Opened, answer_of
+from cri_shim.assembly import RESTART_SECONDS, Opened, answer_of
 from cri_shim.cgroups import CgroupReader
 from cri_shim.cni import CniClient
 from cri_shim.containerd.commands import ContainerdCommands, see_off
@@ -23,7 +23,6 @@ from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.shared_images import SharedImages
 from cri_shim.settings import ShimSettings, detect_traits
 
-CONTAINERD_WAIT = 60.0
 LEASES = "cri-shim"
 
 
@@ -53,7 +52,7 @@ async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> 
         store=Store(records),
         cni=CniClient(settings.cni_bin_dirs),
     )
-    await answer_of(containerd.version, core.clock, CONTAINERD_WAIT)
+    await answer_of(containerd.version, core.clock, RESTART_SECONDS)
     image_root = await containerd.snapshot_root(f"skiff-probe-{core.new_id()[:12]}")
     await containerd.drop_leases()
     await see_off(containerd, core.clock, settings.state)

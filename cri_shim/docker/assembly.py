@@ -5,7 +5,7 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from component_base.clock import SystemClock
-from cri_shim.assembly import Opened, answer_of
+from cri_shim.assembly import RESTART_SECONDS, Opened, answer_of
 from cri_shim.cgroups import CgroupReader
 from cri_shim.cni import CniClient
 from cri_shim.core import Core, Store
@@ -18,7 +18,6 @@ from cri_shim.docker.images import DockerImages
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
 from cri_shim.settings import ShimSettings, detect_traits
 
-DOCKER_WAIT = 60.0
 #: Docker before version 23 refuses containers that name these.
 NEW_CAPABILITIES = frozenset({"CAP_PERFMON", "CAP_BPF", "CAP_CHECKPOINT_RESTORE"})
 KNOWS_NEW_CAPABILITIES = (1, 42)
@@ -27,7 +26,7 @@ KNOWS_NEW_CAPABILITIES = (1, 42)
 async def open_docker(settings: ShimSettings, address: str) -> Opened:
     """`address` is like unix:///run/docker.sock. Raises RpcError if Docker does not answer."""
     docker = Docker(urlsplit(address).path)
-    about = await answer_of(lambda: docker.call("GET", "/info"), SystemClock(), DOCKER_WAIT)
+    about = await answer_of(lambda: docker.call("GET", "/info"), SystemClock(), RESTART_SECONDS)
     version_of_api = tuple(int(part) for part in (await docker.call("GET", "/version"))["ApiVersion"].split("."))
     records = DockerRecords(docker, settings.root)
     traits = await asyncio.to_thread(detect_traits, systemd_cgroup=about["CgroupDriver"] == "systemd")

@@ -102,7 +102,7 @@ def changes(old: Any, new: Any, path: str = "") -> Iterator[str]:
         old = type(new)()
     if isinstance(old, list) and isinstance(new, list) and (key := _key(old, new)):
         # The path has the name already, but an item may have nothing else, as in `imagePullSecrets`.
-        old, new = ({f"[{one[key]}]": _without(one, key) or one for one in items} for items in (old, new))
+        old, new = ({f"[{x[key]}]": {k: x[k] for k in x if k != key} or x for x in items} for items in (old, new))
     if isinstance(old, dict) and isinstance(new, dict):
         for name in dict.fromkeys([*old, *new]):
             dot = "." if path and not name.startswith("[") else ""
@@ -111,10 +111,6 @@ def changes(old: Any, new: Any, path: str = "") -> Iterator[str]:
         yield f"{path}: {_short(new)}"
     else:
         yield f"{path}: {_short(old)} → {_short(new)}"
-
-
-def _without(item: dict[str, Any], key: str) -> dict[str, Any]:
-    return {name: value for name, value in item.items() if name != key}
 
 
 def _key(*lists: list[Any]) -> str:

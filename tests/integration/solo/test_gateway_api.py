@@ -61,6 +61,9 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     cluster.create(
         {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}}
     )
+    metadata = {"name": "web", "labels": {"kubernetes.io/service-name": "web"}}
+    endpoints = {"addressType": "IPv4", "endpoints": [{"addresses": ["192.0.2.1"]}], "ports": [{"port": 80}]}
+    cluster.create({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata, **endpoints})
     rules = [{"backendRefs": [{"name": "web", "port": 80}]}]
     cluster.create({**ROUTE, "spec": {"parentRefs": [{"name": "front"}], "hostnames": ["a.example"], "rules": rules}})
     assert (await asyncio.to_thread(why, "httproute/web")).startswith("Gateway front does not exist")

@@ -5,7 +5,7 @@ Everything here runs on the event loop's thread and never waits: the feed applie
 
 import logging
 from collections import deque
-from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
 from typing import Any
 
 from msgspec import Struct
@@ -160,7 +160,7 @@ class Lookup:
             if not keys:
                 del self._keys[value]
 
-    def keys(self, value: str) -> Iterable[str]:
+    def keys(self, value: str) -> Collection[str]:
         return self._keys.get(value, ())
 
 
@@ -413,6 +413,11 @@ class ResourceCache:
         keys = iter(self.entries) if whole else self.entries.irange(start, end, inclusive=(not after, False))
         return map(self.entries.__getitem__, keys)
 
+    def count(self, namespace: str, after: str = "") -> int:
+        """How many entries `within` has, without a look at them."""
+        end = self.entries.bisect_left(f"{namespace}0") if namespace else len(self.entries)
+        return int(end - self.entries.bisect_right(after or (namespace and f"{namespace}/")))
+
     def whole(self, namespace: str) -> list[CacheEntry]:
         """All entries of a namespace ("" for all). The list is shared: do not change it."""
         found: list[CacheEntry] | None = self.memo.get(("whole", namespace))
@@ -443,9 +448,10 @@ class ResourceCache:
         self.check_readable()
         if kind == "label" and (kind, name) not in self._lookups and len(self._lookups) >= MAXIMUM_LOOKUPS:
             return self.within(namespace, after)
-        prefix = f"{namespace}/" if namespace else ""
-        keys = sorted([key for key in self.lookup(kind, name).keys(value) if key.startswith(prefix) and key > after])
-        return map(self.entries.__getitem__, keys)
+        prefix, keys = f"{namespace}/" if namespace else "", self.lookup(kind, name).keys(value)
+        if 4 * len(keys) > self.count(namespace, after):  # such as `app=web` in each of many namespaces
+            return (one for one in self.within(namespace, after) if one.key in keys)
+        return map(self.entries.__getitem__, sorted([key for key in keys if key.startswith(prefix) and key > after]))
 
     def lookup(self, kind: str, name: str) -> Lookup:
         """The index of a label or a field; the first call makes it."""

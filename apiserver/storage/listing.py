@@ -167,7 +167,7 @@ def page(cache: ResourceCache, query: ListQuery, after: str, revision: int) -> P
         if matches is not None and not matches(entry):
             continue
         if len(found) == query.limit:
-            rest = None if matches else 1 + sum(1 for _ in entries)
+            rest = None if matches else cache.count(query.namespace, found[-1].key)
             return Page(found, revision, Token(revision, _start(query, found[-1])), rest)
         found.append(entry)
     return Page(found, revision)

@@ -1,0 +1,22 @@
+"""Measures work without a clock."""
+
+import sys
+from collections.abc import Callable
+from typing import Any
+
+
+def lines_run(work: Callable[[], object]) -> int:
+    """How many lines of Python `work` runs; those in loops count each time."""
+    count, before = 0, sys.gettrace()
+
+    def trace(frame: Any, event: str, argument: Any) -> Any:
+        nonlocal count
+        count += event == "line"
+        return trace
+
+    sys.settrace(trace)
+    try:
+        work()
+    finally:
+        sys.settrace(before)
+    return count

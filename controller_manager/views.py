@@ -18,7 +18,7 @@ from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelect
 T = TypeVar("T")
 
 
-class AnyObject(Struct, frozen=True):
+class AnyObject(Struct, frozen=True, gc=False):
     """Only the metadata, for objects of any kind."""
 
     metadata: Meta
@@ -67,13 +67,13 @@ def number_in(annotations: dict[str, str], name: str) -> int:
 # -- Pods
 
 
-class ContainerPort(Struct, frozen=True):
+class ContainerPort(Struct, frozen=True, gc=False):
     containerPort: int = 0
     name: str = ""
     protocol: str = "TCP"
 
 
-class Container(Struct, frozen=True):
+class Container(Struct, frozen=True, gc=False):
     name: str = ""
     ports: tuple[ContainerPort, ...] = ()
     restartPolicy: str = ""
@@ -87,13 +87,13 @@ class Affinity(Struct, frozen=True):
     nodeAffinity: NodeAffinity | None = None
 
 
-class Volume(Struct, frozen=True):
+class Volume(Struct, frozen=True, gc=False):
     name: str = ""
     persistentVolumeClaim: ClaimSource | None = None
     ephemeral: dict[str, Any] | None = None
 
 
-class PodSpec(Struct, frozen=True):
+class PodSpec(Struct, frozen=True, gc=False):
     nodeName: str = ""
     nodeSelector: dict[str, str] = {}
     affinity: Affinity | None = None
@@ -106,27 +106,27 @@ class PodSpec(Struct, frozen=True):
     resourceClaims: tuple[PodClaim, ...] = ()
 
 
-class PodIP(Struct, frozen=True):
+class PodIP(Struct, frozen=True, gc=False):
     ip: str = ""
 
 
-class Terminated(Struct, frozen=True):
+class Terminated(Struct, frozen=True, gc=False):
     exitCode: int = 0
     finishedAt: str | None = None
 
 
-class ContainerState(Struct, frozen=True):
+class ContainerState(Struct, frozen=True, gc=False):
     terminated: Terminated | None = None
     waiting: dict[str, Any] | None = None
 
 
-class ContainerStatus(Struct, frozen=True):
+class ContainerStatus(Struct, frozen=True, gc=False):
     name: str = ""
     restartCount: int = 0
     state: ContainerState = ContainerState()
 
 
-class PodStatus(Struct, frozen=True):
+class PodStatus(Struct, frozen=True, gc=False):
     phase: str = ""
     podIP: str = ""
     podIPs: tuple[PodIP, ...] = ()
@@ -140,7 +140,7 @@ class PodStatus(Struct, frozen=True):
     extendedResourceClaimStatus: PodClaimStatus | None = None
 
 
-class Pod(Struct, frozen=True):
+class Pod(Struct, frozen=True, gc=False):
     metadata: Meta
     spec: PodSpec = PodSpec()
     status: PodStatus = PodStatus()

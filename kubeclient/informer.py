@@ -13,6 +13,7 @@ function raises an error. `component_base/troubles.py` tells how this is shown.
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
 
 import msgspec
@@ -25,6 +26,7 @@ from component_base.tasks import spawn, wait_at_most
 from component_base.troubles import Troubles
 from kubeclient.events import EventRecorder, reference_to
 from kubeclient.rest import WATCH_SECONDS, WatchEvent, refusal
+from kubeclient.views import BriefMeta
 
 log = logging.getLogger(__name__)
 V = TypeVar("V")
@@ -36,9 +38,11 @@ Index = Callable[[V], Iterable[str]]
 _FROM_PRESENT = {"resourceVersion": "0", "resourceVersionMatch": "NotOlderThan", "sendInitialEvents": "true"}
 METADATA = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
 METADATA_LIST = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
-_NAMESPACE = "namespace"
+_NAMESPACE, _LABELS, _SELECTOR = "namespace", "labels", "selector"
 FIRST_DELAY = 0.5
 MAX_DELAY = 30.0
+#: Other tasks get a turn after so many objects of a list: all pods of a large cluster take longer than a Lease lasts.
+SLICE = 200
 #: The longest pause before handlers get the objects again that they failed to take.
 MAX_RETRY_DELAY = 300.0
 
@@ -149,11 +153,28 @@ class Informer(Generic[V]):
 
     def in_namespace(self, namespace: str) -> list[V]:
         """The first call builds an index, which most informers never need."""
-        self.add_index(_NAMESPACE, lambda value: (value.metadata.namespace,))  # type: ignore[attr-defined]
+        if _NAMESPACE not in self._indexes:
+            self.add_index(_NAMESPACE, lambda value: (value.metadata.namespace,))  # type: ignore[attr-defined]
         return self.indexed(_NAMESPACE, namespace)
 
+    def labelled(self, namespace: str, labels: Mapping[str, str]) -> list[V]:
+        """The objects of a namespace that have all these labels. Only looks at those with the rarest of them."""
+        if not labels:
+            return self.in_namespace(namespace)
+        self.add_index(_LABELS, lambda one: _pairs(one.metadata.namespace, one.metadata.labels))  # type: ignore[attr-defined]
+        fewest = min((self._indexes[_LABELS].get(pair, {}) for pair in _pairs(namespace, labels)), key=len)
+        return [one for one in fewest.values() if labels.items() <= one.metadata.labels.items()]  # type: ignore[attr-defined]
+
+    def selecting(self, namespace: str, labels: Mapping[str, str]) -> list[V]:
+        """For an informer of Services: those of a namespace that select a pod with these labels."""
+        # Such a pod has every label of the selector, so any one of them will do to find it.
+        self.add_index(_SELECTOR, lambda one: _pairs(one.metadata.namespace, one.spec.selector or {})[-1:])  # type: ignore[attr-defined]
+        found = [one for pair in _pairs(namespace, labels) for one in self.indexed(_SELECTOR, pair)]
+        return [one for one in found if one.spec.selector.items() <= labels.items()]  # type: ignore[attr-defined]
+
     def indexed(self, index: str, value: str) -> list[V]:
-        return list(self._indexes[index].get(value, {}).values())
+        found = self._indexes[index].get(value)
+        return list(found.values()) if found else []
 
     def add_index(self, name: str, function: Index[V]) -> None:
         """Adding an index of the same name again does nothing, since several readers share an informer."""
@@ -186,7 +207,7 @@ class Informer(Generic[V]):
             if keys is None:
                 callback(_key((new if new is not None else old).metadata))  # type: ignore[union-attr]
                 return
-            for key in dict.fromkeys(key for one in (old, new) if one is not None for key in keys(one)):
+            for key in dict.fromkeys((*(() if old is None else keys(old)), *(() if new is None else keys(new)))):
                 callback(key)
 
         self.add_handler(on_change)
@@ -291,7 +312,15 @@ class Informer(Generic[V]):
             raise
         if resumes:
             return
-        present = {self._put(_key(_head(raw).metadata), raw) for raw in answer.items or ()}
+        present, changed = set(), []
+        for number, raw in enumerate(answer.items or (), 1):
+            present.add(key := _key(_head(raw).metadata if self.synced.is_set() else self._put(raw)))
+            if self.synced.is_set() and not self._has(key, raw):
+                changed.append(raw)
+            if number % SLICE == 0:
+                await asyncio.sleep(0)
+        for raw in changed:  # in one step: readers would act on a mixture of two states
+            self._put(raw)
         for key in [key for key in self._objects if key not in present]:
             self._remove(key)
         self._since, self.revision = answer.metadata.resourceVersion, 0  # that of a restored store may be lower
@@ -320,28 +349,37 @@ class Informer(Generic[V]):
         """Applies one event; returns its resourceVersion. Raises StatusError for an ERROR event."""
         if event.type == "ERROR":
             raise refusal(500, event.object)
-        meta = _head(event.object).metadata
+        is_state = event.type in ("ADDED", "MODIFIED") or (event.type == "DELETED" and self._last_words)
+        meta = self._put(event.object) if is_state else _head(event.object).metadata
         if event.type == "BOOKMARK":
             self.synced.set()
-        if event.type in ("ADDED", "MODIFIED") or (event.type == "DELETED" and self._last_words):
-            self._put(_key(meta), event.object)
         if event.type == "DELETED":
             self._remove(_key(meta))
         self._advance(meta.resourceVersion)
         return meta.resourceVersion
 
-    def _put(self, key: str, raw: Any) -> str:
+    def _has(self, key: str, raw: Any) -> bool:
+        """Whether the copy has just this state. Only views with a resourceVersion can tell."""
+        with suppress(Exception):  # `_put` reports what does not fit the view
+            old: Any = self._objects[key]
+            return bool(old.metadata.resourceVersion and old == self._decode(raw))
+        return False
+
+    def _put(self, raw: Any) -> _Meta:
         try:
             value = self._decode(raw)
         except Exception:  # noqa: BLE001 - one object that does not fit the view must not stop the copy
-            self._troubles.note(key)
-            return key
-        old = self._objects.get(key)
+            self._troubles.note(_key(_head(raw).metadata))
+            return _head(raw).metadata
+        meta: Any = getattr(value, "metadata", None)
+        if not (isinstance(meta, BriefMeta) and hasattr(meta, "resourceVersion")):  # most views save this second pass
+            meta = _head(raw).metadata
+        old = self._objects.get(key := _key(meta))
         self._objects[key] = value
         self._reindex(key, old, value)
         for number in range(len(self._handlers)):
             self._call(number, key, old, value)
-        return key
+        return meta
 
     def _remove(self, key: str) -> None:
         old = self._objects.pop(key, None)
@@ -385,7 +423,7 @@ class Informer(Generic[V]):
     def _reindex(self, key: str, old: V | None, new: V | None) -> None:
         for name, function in self._index_functions.items():
             index = self._indexes[name]
-            for at in self._places(function, key, old):
+            for at in () if old is None else self._places(function, key, old):
                 entries = index.get(at)
                 if entries is not None:
                     entries.pop(key, None)
@@ -410,6 +448,10 @@ class Informer(Generic[V]):
                 except Exception as error:  # noqa: BLE001 - it belongs to the one who waits, not to the copy
                     future.set_exception(error)
             self._waiters = waiting
+
+
+def _pairs(namespace: str, labels: Mapping[str, str]) -> list[str]:
+    return [f"{namespace}/{name}={value}" for name, value in labels.items()]
 
 
 def _key(meta: _Meta) -> str:

@@ -19,13 +19,16 @@ from component_base.tallies import Counter
 from component_base.troubles import Troubles
 from kubeclient.executor import Executor, is_namespace_ending
 from kubeclient.failures import failures
-from kubeclient.informer import Informer
+from kubeclient.informer import SLICE, Informer
 from kubeclient.plan import Plan
 from kubeclient.workqueue import MAX_DELAY, ShutDown, WorkQueue
 
 log = logging.getLogger(__name__)
 
 RECONCILES = Counter("skiff_controller_reconciles_total", "Keys worked on, by result.", ("controller", "result"))
+#: An object whose last two plans took longer than so many seconds to make rests for so many times as long. Otherwise
+#: a Service with thousands of pods is planned anew for each of their changes, and leaves no time for other objects.
+SLOW_SECONDS, REST_FACTOR, LONGEST_REST = 0.005, 9, 2.0
 
 
 class Watcher:
@@ -74,6 +77,8 @@ class ControllerRunner:
         self._executor = executor
         self._clock = clock
         self._workers = workers
+        #: For keys whose last plan was slow: its seconds, and the end of their rest.
+        self._slow: dict[str, tuple[float, float]] = {}
         self.queue: WorkQueue[str] = WorkQueue(controller.name, clock, controller.max_delay)
         self._troubles = Troubles(controller.name, lambda key: executor.informers.complain(self.queue.add, key))
         controller.watch(self.queue.add)
@@ -99,11 +104,14 @@ class ControllerRunner:
                 await self.process(key)
             finally:
                 self.queue.done(key)
+            if len(self.queue) > SLICE:  # keys that need no request wait for nothing
+                await asyncio.sleep(0)
 
     async def process(self, key: str) -> None:
         """Processes one key: waits until the caches show our own writes, plans, executes, and schedules the next."""
         name = self._controller.name
-        if wait := self._executor.too_early((name, key)):
+        rest = self._slow[key][1] - self._clock.monotonic() if key in self._slow else 0.0
+        if wait := max(rest, 0.0) or self._executor.too_early((name, key)):
             self.queue.add_after(key, wait)
             return
         try:
@@ -144,7 +152,11 @@ class ControllerRunner:
         if isinstance(controller, Syncer):
             return await controller.sync(key, self._clock.now())
         await controller.prepare(key)
+        began, (before, _) = self._clock.monotonic(), self._slow.pop(key, (0.0, 0.0))
         plan = controller.reconcile(key, self._clock.now())
+        if (took := self._clock.monotonic() - began) > SLOW_SECONDS:
+            self._slow = {other: one for other, one in self._slow.items() if one[1] > began - LONGEST_REST}
+            self._slow[key] = took, began + took + min(REST_FACTOR * min(took, before), LONGEST_REST)
         if plan.apart and plan.requeue_after:  # also if one object is refused, with longer delays each time
             self.queue.add_after(key, plan.requeue_after)
         await self._executor.execute(identity, plan)

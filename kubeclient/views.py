@@ -1,10 +1,12 @@
 """What several services read: of every object (metadata, owners, selectors), of Services, slices and nodes.
 
 A service adds the fields that only it reads; docs/decisions/0003 says why these classes are written by hand. Pods have
-tuples instead of lists: there are many pods, and each empty list takes 56 bytes.
+tuples instead of lists: there are many pods, and each empty list takes 56 bytes. Their parts have `gc=False`: they form
+no cycles, and Python's garbage collector would stop a service for seconds to visit those of 150,000 pods.
 """
 
 from collections.abc import Sequence
+from operator import attrgetter
 from typing import Any
 
 from msgspec import Struct
@@ -19,9 +21,10 @@ LABEL_SERVICE_NAME = "kubernetes.io/service-name"
 LABEL_HEADLESS = "service.kubernetes.io/headless"
 #: The annotation of endpoints that says which change they follow.
 TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
+_is_controller = attrgetter("controller")
 
 
-class OwnerReference(Struct, frozen=True, omit_defaults=True):
+class OwnerReference(Struct, frozen=True, omit_defaults=True, gc=False):
     """`to_builtins` gives what was read: a reference without `controller` is another value than one with `false`."""
 
     apiVersion: str
@@ -32,7 +35,7 @@ class OwnerReference(Struct, frozen=True, omit_defaults=True):
     blockOwnerDeletion: bool | None = None
 
 
-class BriefMeta(Struct, frozen=True):
+class BriefMeta(Struct, frozen=True, gc=False):
     """For services that keep very many objects and only need their names and labels."""
 
     name: str = ""
@@ -64,7 +67,7 @@ class Meta(BriefMeta, frozen=True):
 
     @property
     def controller(self) -> OwnerReference | None:
-        return next((owner for owner in self.ownerReferences if owner.controller), None)
+        return next(filter(_is_controller, self.ownerReferences), None) if self.ownerReferences else None
 
 
 class LabelSelector(Struct, frozen=True):
@@ -73,16 +76,15 @@ class LabelSelector(Struct, frozen=True):
 
     def matches(self, labels: dict[str, str]) -> bool:
         """An empty selector matches everything."""
-        if any(labels.get(key) != value for key, value in self.matchLabels.items()):
-            return False
-        return all(holds(e, labels) for e in self.matchExpressions)
+        has_labels, expressions = self.matchLabels.items() <= labels.items(), self.matchExpressions
+        return has_labels and (not expressions or all(holds(one, labels) for one in expressions))
 
     @property
     def is_empty(self) -> bool:
         return not self.matchLabels and not self.matchExpressions
 
 
-class Condition(Struct, frozen=True):
+class Condition(Struct, frozen=True, gc=False):
     type: str
     status: str
     reason: str = ""
@@ -105,7 +107,7 @@ def disruption(shown: Sequence[Condition], generation: int, reason: str, message
     return {"$setElementOrder/conditions": [{"type": kind} for kind in order], "conditions": [new]}
 
 
-class ClaimSource(Struct, frozen=True):
+class ClaimSource(Struct, frozen=True, gc=False):
     """A pod's volume that is a PersistentVolumeClaim."""
 
     claimName: str = ""

@@ -13,7 +13,7 @@ from kubeclient.views import BriefMeta, ClaimSource, Condition, LabelSelector
 Requests = dict[str, str | int | float]
 
 
-class Owner(Struct, frozen=True):
+class Owner(Struct, frozen=True, gc=False):
     uid: str = ""
     controller: bool = False
 
@@ -26,12 +26,12 @@ class Meta(BriefMeta, frozen=True):
     generation: int = 0
 
 
-class Resources(Struct, frozen=True):
+class Resources(Struct, frozen=True, gc=False):
     requests: Requests = {}
     limits: Requests = {}
 
 
-class ContainerPort(Struct, frozen=True):
+class ContainerPort(Struct, frozen=True, gc=False):
     hostPort: int = 0
     protocol: str = "TCP"
     hostIP: str = ""
@@ -41,7 +41,7 @@ class RestartRule(Struct, frozen=True):
     action: str = ""
 
 
-class Container(Struct, frozen=True):
+class Container(Struct, frozen=True, gc=False):
     name: str = ""
     image: str = ""
     resources: Resources = Resources()
@@ -103,14 +103,14 @@ class ImageSource(Struct, frozen=True):
     reference: str = ""
 
 
-class Volume(Struct, frozen=True):
+class Volume(Struct, frozen=True, gc=False):
     name: str = ""
     image: ImageSource | None = None
     persistentVolumeClaim: ClaimSource | None = None
     ephemeral: EphemeralSource | None = None
 
 
-class PodSpec(Struct, frozen=True):
+class PodSpec(Struct, frozen=True, gc=False):
     nodeName: str = ""
     schedulerName: str = "default-scheduler"
     priority: int | None = None
@@ -133,13 +133,13 @@ class PodSpec(Struct, frozen=True):
         return (*self.containers, *(one for one in self.initContainers if one.restartPolicy == "Always"))
 
 
-class ContainerStatus(Struct, frozen=True):
+class ContainerStatus(Struct, frozen=True, gc=False):
     name: str = ""
     resources: Resources | None = None
     allocatedResources: Requests = {}
 
 
-class PodStatus(Struct, frozen=True):
+class PodStatus(Struct, frozen=True, gc=False):
     phase: str = ""
     nominatedNodeName: str = ""
     startTime: str | None = None
@@ -152,7 +152,7 @@ class PodStatus(Struct, frozen=True):
     allocatedResources: Requests = {}
 
 
-class Pod(Struct, frozen=True):
+class Pod(Struct, frozen=True, gc=False):
     metadata: Meta
     spec: PodSpec = PodSpec()
     status: PodStatus = PodStatus()

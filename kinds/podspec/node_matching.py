@@ -40,7 +40,7 @@ class Taint(Struct, frozen=True):
     value: str = ""
 
 
-class Toleration(Struct, frozen=True, omit_defaults=True):
+class Toleration(Struct, frozen=True, omit_defaults=True, gc=False):
     key: str = ""
     operator: str = "Equal"
     value: str = ""

@@ -77,10 +77,10 @@ def record(
         hashed = kept.metadata.labels.get(hash_label, name.rpartition("-")[2])
         twins = frozenset(r.metadata.labels.get(hash_label, "") for r in same[:-1]) - {"", hashed}
         return History(name, hashed, collisions, tuple(actions), others, twins)
-    names = {r.metadata.name for r in revisions.in_namespace(owner.meta.namespace)}
-    while (name := f"{owner.meta.name[:223]}-{digest(data, collisions)}") in names:
+    while revisions.get(f"{owner.meta.namespace}/{owner.meta.name[:223]}-{digest(data, collisions)}") is not None:
         collisions += 1
     hashed = digest(data, collisions)
+    name = f"{owner.meta.name[:223]}-{hashed}"
     labels = (data["spec"]["template"].get("metadata") or {}).get("labels") or {}
     meta = {"name": name, "namespace": owner.meta.namespace, "labels": {**labels, hash_label: hashed}}
     meta |= {"annotations": dict(owner.meta.annotations), "ownerReferences": [owner.reference()]}

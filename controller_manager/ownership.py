@@ -70,9 +70,9 @@ def claim(
     patches: list[Patch] = []
     for candidate in candidates:
         meta = candidate.metadata
-        matches, is_ours = selector.matches(meta.labels), meta.controller is not None
-        if meta.controller is not None and meta.controller.uid != owner.meta.uid:
+        if (controller := meta.controller) is not None and controller.uid != owner.meta.uid:
             continue
+        matches, is_ours = selector.matches(meta.labels), controller is not None
         if is_ours and matches:
             owned.append(candidate)
         elif owner.meta.deletionTimestamp is None and (is_ours or (matches and meta.deletionTimestamp is None)):
@@ -114,15 +114,16 @@ def enqueue_owners(
 
 
 def by_controller(found: Owned) -> list[str]:
-    """An informer index: objects by the uid of their controller, orphans by their namespace."""
+    """The informer index "controller". It has the namespace, too: anybody can name the uid of somebody else's owner."""
     controller = found.metadata.controller
-    return [controller.uid if controller is not None else _orphans(found.metadata.namespace)]
+    return [f"{found.metadata.namespace}/{controller.uid if controller is not None else ''}"]
+
+
+def controlled(informer: Informer[T], owner: Meta) -> list[T]:
+    """What names the owner as its controller. The informer needs the index of `by_controller`."""
+    return informer.indexed("controller", f"{owner.namespace}/{owner.uid}")
 
 
 def nearby(informer: Informer[T], owner: Meta) -> list[T]:
-    """What the owner controls or may adopt. The informer needs the index "controller", made with `by_controller`."""
-    return informer.indexed("controller", owner.uid) + informer.indexed("controller", _orphans(owner.namespace))
-
-
-def _orphans(namespace: str) -> str:
-    return f"orphans in {namespace}"
+    """The same, and the orphans that it may adopt."""
+    return controlled(informer, owner) + informer.indexed("controller", f"{owner.namespace}/")

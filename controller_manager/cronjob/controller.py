@@ -17,7 +17,7 @@ from apimachinery import Obj, timestamps
 from controller_manager.cronjob.schedule import CronJob, CronJobStatus, Due, JobReference, due, stamp, zone_of
 from controller_manager.job.views import COLLECTION as JOBS
 from controller_manager.job.views import Job
-from controller_manager.ownership import OwnerKind, by_controller
+from controller_manager.ownership import OwnerKind, by_controller, controlled
 from controller_manager.views import decoded
 from kinds.batch import cron
 from kubeclient.informer import Informers
@@ -66,7 +66,7 @@ class CronJobController(Controller):
         found = self._crons.get(key)
         if found is None:
             return NOTHING
-        this = _Round(found, self._jobs.indexed("controller", found.metadata.uid), now)
+        this = _Round(found, controlled(self._jobs, found.metadata), now)
         if key in self._moved:
             self._moved.discard(key)
             return Plan(requeue_after=this.owed().again)

@@ -19,9 +19,9 @@ from msgspec.structs import replace
 from apimachinery.errors import StatusError
 from controller_manager import conditions
 from controller_manager.deployment import revisions, rollout, status
-from controller_manager.ownership import OwnerKind, claim, enqueue_owners
+from controller_manager.ownership import OwnerKind, by_controller, claim, controlled, enqueue_owners, nearby
 from controller_manager.views import Deployment, Pod, ReplicaSet, condition
-from kubeclient.informer import Informers
+from kubeclient.informer import Informer, Informers
 from kubeclient.plan import NOTHING, Action, Announce, Create, Delete, Event, Patch, Plan, merge_status
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
@@ -36,6 +36,8 @@ class DeploymentController(Controller):
         self._deployments = informers.of(COLLECTION, Deployment)
         self._sets = informers.of(REPLICA_SETS, ReplicaSet)
         self._pods = informers.of("/api/v1/pods", Pod)
+        self._sets.add_index("controller", by_controller)
+        self._pods.add_index("controller", by_controller)
         #: Why the last plan of a Deployment was refused.
         self._refusals: dict[str, StatusError] = {}
 
@@ -59,25 +61,21 @@ class DeploymentController(Controller):
         deployment, refusal = self._deployments.get(key), self._refusals.pop(key, None)
         if deployment is None:
             return NOTHING
-        nearby = self._sets.in_namespace(deployment.metadata.namespace)
-        return _Round(deployment, nearby, self._pods.in_namespace, now).plan(refusal)
+        return _Round(deployment, self._sets, self._pods, now).plan(refusal)
 
 
 class _Round:
     """One reconciliation of one Deployment."""
 
-    def __init__(
-        self, deployment: Deployment, candidates: Sequence[ReplicaSet], pods_of: Callable[[str], list[Pod]], now: float
-    ) -> None:
+    def __init__(self, deployment: Deployment, sets: Informer[ReplicaSet], pods: Informer[Pod], now: float) -> None:
         meta = deployment.metadata
         self.deployment = deployment
-        self.candidates = candidates
-        self.pods_of = pods_of
+        self._all_sets, self._pods = sets, pods
         self.now = now
         self.owner = OwnerKind("apps/v1", "Deployment", meta)
         self.path = meta.path(COLLECTION)
         self.set_path = f"/apis/apps/v1/namespaces/{meta.namespace}/replicasets"
-        self.sets, self.claims = claim(self.owner, deployment.spec.selector, candidates, REPLICA_SETS)
+        self.sets, self.claims = claim(self.owner, deployment.spec.selector, nearby(sets, meta), REPLICA_SETS)
         self.current, self.old = revisions.split(deployment, self.sets)
 
     def plan(self, refusal: StatusError | None) -> Plan:
@@ -115,9 +113,7 @@ class _Round:
         down = {rs.metadata.name: 0 for rs in self.old if rs.spec.replicas > 0}
         if down:
             return self._scale(down)
-        old_uids = {rs.metadata.uid for rs in self.old}
-        pods = self.pods_of(self.deployment.metadata.namespace)
-        if any(not pod.is_terminal and (c := pod.metadata.controller) and c.uid in old_uids for pod in pods):
+        if any(not pod.is_terminal for rs in self.old for pod in controlled(self._pods, rs.metadata)):
             return []
         if self.current is None:
             return self._create(refusal)
@@ -148,7 +144,7 @@ class _Round:
         body = revisions.new_replica_set(deployment, revision, size, self._maximum())
         name, failed = body["metadata"]["name"], "ReplicaSetCreateError"
         # The refusal alone is no collision: if an answer was lost, the name is that of our own ReplicaSet.
-        if refusal is not None and any(rs.metadata.name == name for rs in self.candidates):
+        if refusal is not None and self._all_sets.get(f"{deployment.metadata.namespace}/{name}") is not None:
             return [[merge_status(self.path, {"collisionCount": (deployment.status.collisionCount or 0) + 1})]]
         text = f'Failed to create new replica set "{name}": '
         announce = Announce(self.owner.event_reference(), failed=(failed, text + "{error}"))

@@ -116,7 +116,8 @@ class DisruptionController(Controller):
         return [budget for budget in nearby if budget.covers(pod.metadata.labels)]
 
     def _covered(self, budget: Budget) -> list[Pod]:
-        nearby = self._pods.in_namespace(budget.metadata.namespace)
+        exact = budget.spec.selector.matchLabels if budget.spec.selector else {}
+        nearby = self._pods.labelled(budget.metadata.namespace, exact)
         return [pod for pod in nearby if budget.covers(pod.metadata.labels)]
 
     def _known_size(self, pod: Pod, owner: OwnerReference) -> tuple[str, int] | None:

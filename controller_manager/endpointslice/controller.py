@@ -8,7 +8,7 @@
 - Only slices whose contents or labels are wrong are written.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
 
 from msgspec.structs import replace
@@ -31,13 +31,11 @@ _service_of = partial(slices.service_of, manager=slices.MANAGER)
 
 def enqueue_services_of(pods: Informer[Pod], services: Informer[Service], enqueue: Callable[[str], None]) -> None:
     """Enqueues all Services for which a change of the pod may matter."""
-    pods.add_key_handler(enqueue, lambda pod: [one.metadata.key for one in services_of(pod, services)], _shown)
+    pods.add_key_handler(enqueue, partial(_services_of, services), _shown)
 
 
-def services_of(pod: Pod, services: Informer[Service]) -> Iterator[Service]:
-    for service in services.in_namespace(pod.metadata.namespace):
-        if service.spec.selector and service.spec.selector.items() <= pod.metadata.labels.items():
-            yield service
+def _services_of(services: Informer[Service], pod: Pod) -> list[str]:
+    return [one.metadata.key for one in services.selecting(pod.metadata.namespace, pod.metadata.labels)]
 
 
 def _shown(pod: Pod) -> tuple[object, ...]:
@@ -48,8 +46,7 @@ def _shown(pod: Pod) -> tuple[object, ...]:
 
 
 def selected(service: Service, pods: Informer[Pod]) -> list[Pod]:
-    selector = service.spec.selector or {}
-    return [p for p in pods.in_namespace(service.metadata.namespace) if selector.items() <= p.metadata.labels.items()]
+    return pods.labelled(service.metadata.namespace, service.spec.selector or {})
 
 
 def _place(node: Node) -> tuple[str | None, bool]:
@@ -65,6 +62,7 @@ class EndpointSliceController(Controller):
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._slices = informers.of(COLLECTION, EndpointSlice)
         self._pods.add_index("node", by_node)
+        self._slices.add_index(self.name, _service_of)
         #: Services whose endpoints have hints for zones with the right share of CPUs.
         self._balanced: set[str] = set()
 
@@ -76,8 +74,8 @@ class EndpointSliceController(Controller):
         def on_node(old: Node | None, new: Node | None) -> None:
             if old is None and new is not None:  # its pods may have come before it
                 for pod in self._pods.indexed("node", new.metadata.name):
-                    for service in services_of(pod, self._services):
-                        enqueue(service.metadata.key)
+                    for key in _services_of(self._services, pod):
+                        enqueue(key)
             if self._balanced and (old is None or new is None or _place(old) != _place(new)):
                 by_zone = topology.shares(self._nodes.values())
                 for service in filter(None, map(self._services.get, self._balanced)):
@@ -133,9 +131,8 @@ class EndpointSliceController(Controller):
         return [Event(about, kinds[how], f"TopologyAwareHints{how}", message) for how, message in told]
 
     def _existing(self, service: Service) -> list[EndpointSlice]:
-        key = service.metadata.key
-        present = self._slices.in_namespace(service.metadata.namespace)
-        return [one for one in present if _service_of(one) == [key] and one.metadata.deletionTimestamp is None]
+        present = self._slices.indexed(self.name, service.metadata.key)
+        return [one for one in present if one.metadata.deletionTimestamp is None]
 
     def _wanted(
         self, service: Service, existing: Sequence[EndpointSlice]

@@ -1,6 +1,5 @@
 """The pods behind a Service, with their ports and state."""
 
-import ipaddress
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 
@@ -34,7 +33,7 @@ def members(service: Service, pods: Iterable[Pod]) -> Iterator[Member]:
         ports = tuple(EndpointPort(p.name, n, p.protocol, p.appProtocol) for p, n in numbers if n is not None)
         addresses = [ip.ip for ip in pod.status.podIPs] or [pod.status.podIP]
         for family in families(service):
-            address = next((a for a in addresses if a and f"IPv{ipaddress.ip_address(a).version}" == family), None)
+            address = next((a for a in addresses if a and (":" in a) == (family == "IPv6")), None)
             if address is not None:
                 yield Member(pod, address, family, ports)
 

@@ -31,6 +31,7 @@ class EndpointSliceMirroringController(Controller):
         self._services = informers.of("/api/v1/services", Service)
         self._endpoints = informers.of("/api/v1/endpoints", Endpoints)
         self._slices = informers.of(COLLECTION, EndpointSlice)
+        self._slices.add_index(self.name, _service_of)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._services.add_key_handler(enqueue)
@@ -39,7 +40,7 @@ class EndpointSliceMirroringController(Controller):
 
     def reconcile(self, key: str, now: float) -> Plan:
         namespace = key.partition("/")[0]
-        existing = [found for found in self._slices.in_namespace(namespace) if _service_of(found) == [key]]
+        existing = self._slices.indexed(self.name, key)
         found, service = self._endpoints.get(key), self._services.get(key)
         path = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices"
         if found is None or service is None or not is_mirrored(found, service):

@@ -49,9 +49,9 @@ class NodeServersController(Controller):
             return [f"{node.metadata.name}/{one.metadata.name}" for one in self._services.in_namespace(self._namespace)]
 
         def of_service(service: Service) -> list[str]:
-            places = [*(node.metadata.name for node in self._nodes.values()), *self._apiservers()]
-            meta = service.metadata
-            return [f"{place}/{meta.name}" for place in places] if meta.namespace == self._namespace else []
+            if service.metadata.namespace != self._namespace:
+                return []
+            return [f"{place}/{service.metadata.name}" for place in dict(self._nodes.items()) | self._apiservers()]
 
         def of_slice(found: EndpointSlice) -> list[str]:
             meta, service = found.metadata, found.metadata.labels.get(SERVICE_NAME, "")

@@ -6,7 +6,8 @@ name.
 """
 
 from collections.abc import Collection
-from dataclasses import dataclass, field
+
+from msgspec import Struct
 
 from kubeclient.discovery import Resource
 from kubeclient.views import Meta, OwnerReference
@@ -15,14 +16,13 @@ ORPHAN = "orphan"
 FOREGROUND = "foregroundDeletion"
 
 
-@dataclass(slots=True)
-class Vertex:
+class Vertex(Struct, gc=False):
     """`collection` is the REST path of all objects of its kind; empty for a virtual one."""
 
     uid: str
     collection: str
     meta: Meta
-    dependents: set[str] = field(default_factory=set)
+    dependents: set[str] = set()
     #: If it is deleted without its dependents: the time at which all of them are known, 0.0 before the first check.
     complete_at: float = 0.0
     #: Where it was deleted, or looked for last and not found. Others may name another path, and be right.
@@ -67,6 +67,9 @@ class Graph:
         vertex = self.vertices.get(meta.uid)
         if vertex is None:
             vertex = self.vertices[meta.uid] = Vertex(meta.uid, "", meta)
+        if not (meta.ownerReferences or vertex.owners or vertex.dependents or meta.deletionTimestamp):  # nobody cares
+            vertex.collection, vertex.meta, vertex.absent_at = collection, meta, ""
+            return set()
         was_virtual, before, blocked = vertex.is_virtual, {o.uid for o in vertex.owners}, _blocked(vertex)
         vertex.collection, vertex.meta = collection, meta
         doubtful: set[str] = set()

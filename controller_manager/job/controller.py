@@ -21,7 +21,7 @@ from controller_manager.job.failures import Backoff
 from controller_manager.job.pods import Moves, moves, release
 from controller_manager.job.tally import Tally, completed, deadline, ending
 from controller_manager.job.views import COLLECTION, FINALIZER, MANAGED_HERE, Job, JobStatus
-from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
+from controller_manager.ownership import OwnerKind, by_controller, claim, controlled, enqueue_owners, nearby
 from controller_manager.views import Condition, Pod
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Action, Create, Delete, Event, Plan, merge_status, soonest
@@ -55,13 +55,13 @@ class JobController(Controller):
             pod = self._pods.get(key.removeprefix(_POD))
             return Plan([release([pod])]) if pod is not None and pod.metadata.controller is None else NOTHING
         job = self._jobs.get(key)
-        uid = job.metadata.uid if job is not None else ""
-        strays = [pod for pod in self._pods.indexed("job", key) if uid not in by_controller(pod)]
+        own = f"{job.metadata.namespace}/{job.metadata.uid}" if job is not None else ""
+        strays = [pod for pod in self._pods.indexed("job", key) if own not in by_controller(pod)]
         left = release(strays)
         if job is None or job.status.finished is not None or job.spec.managedBy != MANAGED_HERE:
             self._backoffs.pop(key, None)
             if job is not None and job.spec.managedBy == MANAGED_HERE:
-                left += release(self._pods.indexed("controller", job.metadata.uid))
+                left += release(controlled(self._pods, job.metadata))
             return Plan([left])
         plan = self._plan(job, now)
         return Plan([left, *plan.batches], plan.requeue_after)

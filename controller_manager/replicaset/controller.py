@@ -18,7 +18,7 @@ from typing import Any
 from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from controller_manager import conditions, views
-from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
+from controller_manager.ownership import OwnerKind, by_controller, claim, controlled, enqueue_owners, nearby
 from controller_manager.views import Pod, condition
 from kubeclient.informer import Informer, Informers
 from kubeclient.plan import NOTHING, Action, Create, Delete, Plan, merge_status
@@ -50,6 +50,7 @@ class ReplicaSetController(Controller):
         self._sets: Informer[Any] = informers.of(kind.collection, kind.view)
         self._pods = informers.of("/api/v1/pods", Pod)
         self._pods.add_index("controller", by_controller)
+        self._sets.add_index("controller", by_controller)
         self._failures: dict[str, str] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -89,12 +90,8 @@ class ReplicaSetController(Controller):
 
     def _related(self, found: Any) -> list[Pod]:
         """The pods of all ReplicaSets of the same Deployment."""
-        controller = found.metadata.controller
-        if controller is None:
-            return self._pods.indexed("controller", found.metadata.uid)
-        siblings = self._sets.in_namespace(found.metadata.namespace)
-        uids = [s.metadata.uid for s in siblings if (c := s.metadata.controller) and c.uid == controller.uid]
-        return [pod for uid in uids for pod in self._pods.indexed("controller", uid)]
+        siblings = self._sets.indexed("controller", *by_controller(found)) if found.metadata.controller else [found]
+        return [pod for one in siblings for pod in controlled(self._pods, one.metadata)]
 
     def _status(self, found: Any, owned: list[Pod], active: list[Pod], failure: str, now: float) -> list[Action]:
         labels = (views.decoded(found.spec.template).get("metadata") or {}).get("labels") or {}

@@ -152,3 +152,8 @@ def test_a_set_that_is_being_deleted_makes_nothing() -> None:
 
 def test_a_set_that_is_gone_needs_nothing() -> None:
     assert ReplicaSetController(Caches().informers).reconcile("x/web", NOW).is_empty
+
+
+def test_a_pod_of_another_namespace_is_no_replica_whomever_it_names_as_its_owner() -> None:
+    controller = make(Caches(), 2, pod("own", OWNER), pod("copied", OWNER, meta={"namespace": "y"}))
+    assert len(creates(controller.reconcile("x/web", NOW))) == 1

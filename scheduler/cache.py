@@ -32,10 +32,24 @@ class Cache:
     on_node: dict[str, dict[str, PodInfo]] = field(default_factory=dict)  # node name -> uid -> pod; also unknown nodes
     nominated: dict[str, Nomination] = field(default_factory=dict)  # by the uid of a pod that has no node yet
     tallies: Tallies = field(init=False)
+    _labelled: dict[tuple[str, str], set[str]] = field(default_factory=dict)  # label -> uids of placed pods
     _expected: list[Nomination] = field(default_factory=list)  # those that `nominated_counted` counts now
 
     def __post_init__(self) -> None:
-        self.tallies = Tallies(self.table, self.placed.values)
+        self.tallies = Tallies(self.table, self._candidates)
+
+    def _candidates(self, question: Question) -> Iterator[tuple[str, PodInfo]]:
+        """Each new ReplicaSet brings a question, so only the pods with the rarest of its labels are looked at."""
+        fewest = min([self.placed, *(self._labelled.get(label, ()) for label in question.labels.items())], key=len)
+        return map(self.placed.__getitem__, fewest)
+
+    def _relabel(self, uid: str, old: dict[str, str], new: dict[str, str]) -> None:
+        for label in new.items() - old.items():
+            self._labelled.setdefault(label, set()).add(uid)
+        for label in old.items() - new.items():
+            self._labelled[label].remove(uid)
+            if not self._labelled[label]:
+                del self._labelled[label]
 
     def set_node(self, node: Node) -> None:
         name = node.metadata.name
@@ -107,6 +121,7 @@ class Cache:
         if gone is None:
             return
         node, pod = gone
+        self._relabel(uid, pod.pod.metadata.labels, {})
         group = self.on_node[node]
         del group[uid]
         if not group:
@@ -120,12 +135,14 @@ class Cache:
         row = self.table.rows.get(node) if ending or before.labels != after.labels else None
         if row is not None:
             self.tallies.count(row, old, -1)
+        self._relabel(new.uid, before.labels, after.labels)
         self.placed[new.uid] = (node, new)
         self.on_node[node][new.uid] = new
         if row is not None:
             self.tallies.count(row, new, 1)
 
     def _place(self, node: str, pod: PodInfo) -> None:
+        self._relabel(pod.uid, {}, pod.pod.metadata.labels)
         self.placed[pod.uid] = (node, pod)
         self.on_node.setdefault(node, {})[pod.uid] = pod
         self._count(node, pod, 1)

@@ -14,9 +14,6 @@ from kubeclient.informer import Informers
 from kubeclient.views import BriefMeta, LabelSelector
 from scheduler.pod_info import PodInfo
 
-#: The answers for so many different pods are kept until one of the selectors changes.
-MAX_KNOWN = 1000
-
 
 class Meta(BriefMeta, frozen=True):
     uid: str = ""
@@ -37,8 +34,6 @@ class DefaultSelectors:
     def __init__(self, informers: Informers) -> None:
         self._services = informers.of("/api/v1/services", Selecting)
         self._controllers: dict[str, LabelSelector] = {}
-        self._known: dict[tuple[object, ...], LabelSelector] = {}
-        self._services.add_handler(lambda old, new: self._known.clear() if old != new else None)
         informers.of("/api/v1/replicationcontrollers", Selecting).add_handler(partial(self._changed, LabelSelector))
         for plural in ("replicasets", "statefulsets"):
             read = partial(convert, type=LabelSelector)
@@ -47,7 +42,6 @@ class DefaultSelectors:
     def _changed(self, read: Callable[[Obj], LabelSelector], old: Selecting | None, new: Selecting | None) -> None:
         if old == new:
             return
-        self._known.clear()
         if old is not None:
             self._controllers.pop(old.metadata.uid, None)
         if new is not None:
@@ -57,15 +51,8 @@ class DefaultSelectors:
         """Empty if nothing selects the pod."""
         meta = pod.pod.metadata
         owner = next((one.uid for one in meta.ownerReferences if one.controller), "")
-        key = meta.namespace, owner, *sorted(meta.labels.items())
-        if (known := self._known.get(key)) is not None:
-            return known
         labels: dict[str, str] = {}
-        for service in self._services.in_namespace(meta.namespace):
-            if (wanted := service.spec.selector).items() <= meta.labels.items():
-                labels |= wanted
+        for service in self._services.selecting(meta.namespace, meta.labels):
+            labels |= service.spec.selector
         own = self._controllers.get(owner, LabelSelector())
-        if len(self._known) >= MAX_KNOWN:
-            self._known.clear()
-        found = self._known[key] = LabelSelector({**labels, **own.matchLabels}, own.matchExpressions)
-        return found
+        return LabelSelector({**labels, **own.matchLabels}, own.matchExpressions)

@@ -49,8 +49,8 @@ class PlacedTerm:
 
 
 class Tallies:
-    def __init__(self, table: NodeTable, placed: Callable[[], Iterable[tuple[str, PodInfo]]]) -> None:
-        """`placed` yields all pods with the names of their nodes, for the first count of a new question."""
+    def __init__(self, table: NodeTable, placed: Callable[[Question], Iterable[tuple[str, PodInfo]]]) -> None:
+        """`placed` yields the pods that may match a new question, with the names of their nodes."""
         self._table = table
         self._placed = placed
         self._answers: OrderedDict[tuple[object, ...], MatchCounts] = OrderedDict()
@@ -65,7 +65,7 @@ class Tallies:
             # Choose the label that the fewest other questions use: a new pod is then compared with few questions.
             anchor = min(question.labels.items(), key=lambda pair: len(self._anchored.get(pair, ())), default=None)
             counts = np.zeros(self._table.size, dtype=np.int64)
-            for node, pod in self._placed():
+            for node, pod in self._placed(question):
                 if (row := self._table.rows.get(node, -1)) >= 0 and question.matches(pod):
                     counts[row] += 1
             found = self._answers[question.key] = MatchCounts(question, anchor, counts)

@@ -221,3 +221,20 @@ def test_labels_and_taints_of_replaced_nodes_are_forgotten() -> None:
         table.remove_node(f"n{number}")
     assert max(len(table.values.words), len(table.taints.words), len(table.labels)) <= columns.LEAST_FORGOTTEN
     assert int(table.label("zone")[table.rows["lasting"]]) == table.values.find("a")
+
+
+def test_a_new_question_is_only_put_to_the_pods_with_its_rarest_label() -> None:
+    cache, asked = Cache(), list[str]()
+    cache.set_node(make_node("n"))
+    for name, app in (*((f"p{n}", "other") for n in range(50)), ("p1", "web"), ("p2", "web"), ("p2", "db")):
+        cache.set_pod(PodInfo(make_pod(name, node="n", labels={"team": "x", "app": app})))
+
+    def matches(pod: PodInfo) -> bool:
+        asked.append(pod.pod.metadata.name)
+        return pod.pod.metadata.labels["app"] == "web"
+
+    assert cache.tallies.ask(tallies.Question((), {"team": "x", "app": "web"}, matches))[cache.table.rows["n"]] == 1
+    assert asked == ["p1"]
+    for uid in list(cache.placed):
+        cache.remove_pod(uid)
+    assert not cache._labelled

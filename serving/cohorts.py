@@ -40,11 +40,13 @@ AT_ONCE, NEXT_TURN = Turn(0), Turn(1)
 class Cohorts:
     """One for all connections of a server."""
 
-    __slots__ = ("_left", "_number", "_waiting", "_working")
+    __slots__ = ("_crowded", "_left", "_number", "_waiting", "_working")
 
     def __init__(self) -> None:
         self._waiting: list[tuple[list[str], Begin]] = []
         self._number = 0
+        #: So many further requests expect company: after the answers to one cohort, its clients all ask again.
+        self._crowded = 0
         #: Turns until the next cohort may begin.
         self._left = 0
         #: Requests of the present cohort whose answers have not begun.
@@ -52,12 +54,13 @@ class Cohorts:
 
     def add(self, begin: Begin, unanswered: int, scope: Mapping[str, Any]) -> None:
         """Calls `begin` at once, or with the next cohort. `unanswered`: requests under way, with this one."""
+        self._crowded = _ENOUGH if unanswered >= _ENOUGH else max(0, self._crowded - 1)
         if self._left == _TURNS:  # the present one has not taken its first step
             self._working += 1
             begin(self._number)
             return
         if not self._waiting and not self._left:
-            if unanswered < _ENOUGH:
+            if not self._crowded:
                 begin(0)
                 return
             asyncio.get_running_loop().call_soon(self._turn)

@@ -1,7 +1,7 @@
 """Caches parsed request heads of a connection.
 
-Clients that renew, report or create send the same head each time. The result of parsing depends only on the bytes, so a
-later request with equal bytes reuses the first result, and also what the application has derived from it (`notes`).
+Clients that renew, report or create send the same head each time, but for the length of the body. So a later request
+reuses the result of parsing the first one, and also what the application has derived from it (`notes`).
 """
 
 from typing import Any
@@ -29,7 +29,7 @@ class Heads:
     __slots__ = ("_known", "_seen")
 
     def __init__(self) -> None:
-        self._known: dict[bytes, Head] = {}
+        self._known: dict[tuple[bytes, bytes], Head] = {}
         self._seen: list[int] = []
 
     def find(self, data: bytes) -> tuple[Head | None, int]:
@@ -40,15 +40,25 @@ class Heads:
         end = data.find(_END, 1, MOST_BYTES) + 4
         if end < 5:
             return None, 0
-        found = self._known.get(data[:end])
-        return (found if found is not None and found.body_bytes == len(data) - end else None), end
+        found, size = self._known.get(key := _key(data, end)), len(data) - end
+        if found is not None and found.body_bytes != size:
+            if not key[1]:
+                return None, end
+            headers = [(one[0], b"%d" % size) if one[0] == b"content-length" else one for one in found.scope["headers"]]
+            found.scope, found.body_bytes = found.scope | {"headers": headers}, size
+        return found, end
 
     def keep(self, data: bytes, end: int, head: Head) -> None:
         """`data` must be exactly one whole request, which keeps the connection open."""
-        if (mark := hash(data[:end])) not in self._seen:
+        if (mark := hash(key := _key(data, end))) not in self._seen:
             self._seen = [mark, *self._seen][:MOST_HEADS]
             return
         if len(self._known) >= MOST_HEADS:
             self._known.clear()
         head.body_bytes = len(data) - end
-        self._known[data[:end]] = head
+        self._known[key] = head
+
+
+def _key(data: bytes, end: int) -> tuple[bytes, bytes]:
+    """The head before and after a line which says that the rest of `data` is its body; without one, the whole head."""
+    return data[:end].partition(b"\r\nContent-Length: %d\r\n" % (len(data) - end))[::2]

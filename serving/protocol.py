@@ -5,8 +5,8 @@
 - `scope["extensions"]["skiff.upgrade"]`, an `Upgrade` when the client asks for one: `await hijack()` returns the raw
   connection after the request head, and the caller then answers on it. Until then the request is like any other.
 - `scope["extensions"]["skiff.answer"]`, the `Cycle`, for applications that send a complete answer at once.
-- `scope["extensions"]["skiff.notes"]`, a dict shared by all requests of the connection whose heads have the same bytes,
-  for what the application has derived from them.
+- `scope["extensions"]["skiff.notes"]`, a dict shared by all requests of the connection whose heads differ in nothing
+  but Content-Length, for what the application has derived from them.
 - The connection is closed if a head is too large or arrives too slowly, or if a body continues after its answer.
 """
 

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 def is_too_long(exchange: Exchange, limit: int = MAX_BODY_BYTES) -> bool:
     """Whether the request itself says so."""
-    declared = exchange.headers.get("content-length", "")
+    declared = dict(exchange.scope["headers"]).get(b"content-length", b"")
     return declared.isdigit() and int(declared) > limit
 
 

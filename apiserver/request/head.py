@@ -31,6 +31,7 @@ class RequestHead:
         for raw_name, raw_value in scope["headers"]:
             name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
             headers[name] = f"{headers[name]}\n{value}" if name in headers else value
+        headers.pop("content-length", None)  # each request has its own
         #: Lower-case names; values of repeated headers are joined by line breaks, which no value can contain.
         self.headers = headers
         raw: bytes = scope.get("query_string", b"")

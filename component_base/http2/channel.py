@@ -126,6 +126,7 @@ class _ClientConnection(Http2Connection):
         self.is_leaving = False
         #: Unary calls without an answer yet.
         self.waiting = 0
+        self.was_alone = True
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.write(PREFACE)
@@ -296,7 +297,8 @@ class Http2Channel:
         if connection is None or not connection.is_usable:
             connection = await self._connect(timeout)
         message = request if isinstance(request, bytes) else request.SerializeToString()
-        is_alone = not connection.waiting  # if not, they share a system call
+        # Calls of one turn share a system call, and the peer's sync. Where the last had company, this may get some.
+        is_alone, connection.was_alone = connection.was_alone and not connection.waiting, not connection.waiting
         if connection.takes_whole and not metadata and len(message) <= MOST_IN_WHOLE:
             # Only this end counts the time.
             call, whole = connection.open(len(method.block).to_bytes(2, "big") + method.block + message, WHOLE)

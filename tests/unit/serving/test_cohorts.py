@@ -72,3 +72,15 @@ async def test_a_request_that_waits_for_something_does_not_hold_the_next_cohort(
     requests.come("b")
     assert await requests.turns(12) == "a1 b1 b2"
     requests.tasks[0].cancel()
+
+
+async def test_the_first_who_come_back_after_a_crowd_go_together_too() -> None:
+    requests = Requests()
+    requests.come("a")
+    await requests.turns(5)
+    requests.come("bc", unanswered=1)
+    assert await requests.turns(5) == "a1 a2 b1 c1 b2 c2"
+    requests.come("defghi", unanswered=1)
+    await requests.turns(5)
+    requests.come("yz", unanswered=1)
+    assert (await requests.turns(1)).endswith("y1 y2 z1 z2"), "the crowd is over"

@@ -123,8 +123,8 @@ chaos-lab: LAB = stacked
 chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, workers) in every way while clients use it, and prints how long these wait (root, 20 minutes); ONLY=masters, stores or workers
 	$(PY) -m tests.chaos $(LAB) $(ONLY)
 
-bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, beside upstream's (UPSTREAM=folder of its programs)
-	$(PY) -m bench controllers --pods $(or $(CONTROLLED),1000) $(if $(UPSTREAM),--upstream $(UPSTREAM))
+bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, or SERVICES Deployments with a Service each; beside upstream's (UPSTREAM=folder of its programs)
+	$(PY) -m bench controllers --pods $(or $(CONTROLLED),1000) --services $(or $(SERVICES),0) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 cores, of which two real ones are enough (as root), beside upstream's (UPSTREAM=folder)
 	$(PY) -m bench cores $(if $(UPSTREAM),--upstream $(UPSTREAM))

@@ -21,6 +21,7 @@ from solo.clock import ClusterClock
 from solo.players import Players
 
 DEPLOYMENTS = "/apis/apps/v1/namespaces/bench/deployments"
+SERVICES = PODS.replace("/pods", "/services")
 STEPS = ("created", "rolled over", "deleted")
 _CONTAINER = {"name": "c", "image": "registry.example/app:v1", "resources": {"requests": {"cpu": "100m"}}}
 #: New nodes are tainted until a controller has checked them.
@@ -30,38 +31,41 @@ POD = {"containers": [_CONTAINER], "tolerations": [{"operator": "Exists"}]}
 Figures = tuple[float, float, float]
 
 
-async def rolled_out(client: RestClient, since: str, replicas: int) -> None:
-    """Waits until a change after the revision `since` reports that all replicas are of the newest template."""
+async def rolled_out(client: RestClient, since: str, names: set[str]) -> None:
+    """Waits until changes after the revision `since` report that all their replicas are of the newest template."""
     async for event in followed(client, DEPLOYMENTS, since):
         found = msgspec.json.decode(event.object)
-        status = found["status"]
-        if status.get("observedGeneration", 0) < found["metadata"]["generation"]:
-            continue
-        if all(status.get(name, 0) == replicas for name in ("replicas", "updatedReplicas", "availableReplicas")):
+        counts = {found["status"].get(name) for name in ("replicas", "updatedReplicas", "availableReplicas")}
+        is_seen = found["status"].get("observedGeneration") == found["metadata"]["generation"]
+        if is_seen and counts == {found["spec"]["replicas"]} and not (names := names - {found["metadata"]["name"]}):
             return
 
 
-async def steps(plane: Plane, nodes: int, replicas: int) -> list[Figures]:
-    labels, found = {"app": "big"}, []
-    template = {"metadata": {"labels": labels}, "spec": POD}
-    spec = {"replicas": replicas, "selector": {"matchLabels": labels}, "template": template}
+async def steps(plane: Plane, nodes: int, pods: int, services: int) -> list[Figures]:
+    names, found = {f"app{number}" for number in range(services or 1)}, []
     async with RestClient(plane.config) as client:
         players = Players(client, ClusterClock(asyncio.get_running_loop()))
         await players.start()
         await players.add([f"n{number}" for number in range(nodes)], AMOUNTS, {})
         for step in STEPS:
             since, before, began = await now(client, DEPLOYMENTS), plane.cpu(), time.monotonic()
-            if step == "created":
-                await client.create(DEPLOYMENTS, {"metadata": {"name": "big"}, "spec": spec})
-                await rolled_out(client, since, replicas)
-            elif step == "rolled over":
-                again = {"spec": {"template": {"metadata": {"annotations": {"turn": "2"}}}}}
-                await client.patch(f"{DEPLOYMENTS}/big", again, MERGE)
-                await rolled_out(client, since, replicas)
-            else:
-                await client.delete(f"{DEPLOYMENTS}/big", {"propagationPolicy": "Background"})
-                while (await client.get(PODS, {"limit": "1"}))["items"]:  # noqa: ASYNC110 - the last one says nothing
-                    await asyncio.sleep(0.05)
+            for name in names:
+                labels, named = {"app": name}, {"metadata": {"name": name}}
+                template = {"metadata": {"labels": labels, "annotations": {"step": step}}, "spec": POD}
+                spec = {"replicas": pods // len(names), "selector": {"matchLabels": labels}, "template": template}
+                if step == "created" and services:
+                    service = {"selector": labels, "clusterIP": "None", "ports": [{"port": 80}]}
+                    await client.create(SERVICES, {**named, "spec": service})
+                if step == "created":
+                    await client.create(DEPLOYMENTS, {**named, "spec": spec})
+                elif step == "rolled over":
+                    await client.patch(f"{DEPLOYMENTS}/{name}", {"spec": {"template": template}}, MERGE)
+                else:
+                    await client.delete(f"{DEPLOYMENTS}/{name}", {"propagationPolicy": "Background"})
+            if step != "deleted":
+                await rolled_out(client, since, names)
+            while step == "deleted" and (await client.get(PODS, {"limit": "1"}))["items"]:  # noqa: ASYNC110 - the last one says nothing
+                await asyncio.sleep(0.05)
             took, after = time.monotonic() - began, plane.cpu()
             spent = {name: after[name] - before[name] for name in after}
             found.append((took, sum(spent.values()), spent["controller_manager"]))
@@ -72,14 +76,18 @@ def main() -> None:
     parser = beside.options(__doc__)
     parser.add_argument("--nodes", type=int, default=100)
     parser.add_argument("--pods", type=int, default=1000)
+    parser.add_argument("--services", type=int, default=0, help="the pods are of so many Deployments with a Service")
     given = parser.parse_args()
 
     def measure(upstream: Path | None) -> list[Figures]:
         with started(upstream, NO_HEARTBEATS) as plane:
             plane.start_scheduler()
-            return uvloop.run(steps(plane, given.nodes, given.pods))
+            return uvloop.run(steps(plane, given.nodes, given.pods, given.services))
 
-    print(f"A Deployment of {given.pods} pods on {given.nodes} nodes, median of {given.turns} turns\n", flush=True)
+    print(
+        f"{given.pods} pods, {given.services} Services, {given.nodes} nodes; median of {given.turns} turns\n",
+        flush=True,
+    )
     sides = beside.measured(given, measure)
     print(f"{'':12}{'ours':>10}{'':21}" + f"{'upstream':>10}{'':21}{'ratio':>8}{'CPU':>8}" * (len(sides) - 1))
     print(f"{'':12}" + f"{'seconds':>10}{'CPU s':>8}{'controllers':>13}" * len(sides))

@@ -25,7 +25,7 @@ import msgspec
 import uvloop
 
 from bench.applications import MAPS, PODS, config_map
-from bench.controllers import POD
+from bench.controllers import POD, SERVICES
 from bench.cores import confine, release
 from bench.lean_http import LeanConnection, opened, send
 from bench.plane import Plane, started
@@ -43,7 +43,6 @@ NODES_FOR_A_POD = 50
 NODES_FOR_A_NAMESPACE = 100
 CLIENTS, CLIENT_SECONDS = 30, 0.2
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
-SERVICES = PODS.replace("/pods", "/services")
 
 _decode = msgspec.json.Decoder(Pod).decode
 

@@ -10,7 +10,7 @@ def parse(text: str) -> int:
     wrong = "invalid syntax"
     if text.isascii() and text.isdigit():
         digits = text.lstrip("0") or "0"
-        if len(digits) <= len(str(_BEYOND)) and int(digits) < _BEYOND:
+        if len(digits) <= 20 and int(digits) < _BEYOND:
             return int(digits)
         wrong = "value out of range"
     raise ValueError(f"strconv.ParseUint: parsing {quote(text)}: {wrong}")

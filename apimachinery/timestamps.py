@@ -15,6 +15,7 @@ _SHAPE = re.compile(
 _DAY = "(?:(?:0[1-9]|1[0-2])-(?:0[1-9]|1[0-9]|2[0-8])|(?:0[13-9]|1[0-2])-(?:29|30)|(?:0[13578]|1[02])-31)"
 #: The API's own format, except for leap days; needs no parsing.
 PLAIN = re.compile(rf"[1-9][0-9]{{3}}-{_DAY}T(?:[01][0-9]|2[0-3]):[0-5][0-9]:[0-5][0-9]Z")
+PLAIN_MICRO = re.compile(rf"{PLAIN.pattern[:-1]}\.[0-9]{{6}}Z")
 _MICRO = re.compile(r"\.[0-9]{6}(?:[zZ]|[+-][0-9:]+)$")
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 #: The seconds in which the years 1 and 9999 begin and end.

@@ -1,17 +1,17 @@
 """Who has sent a request, as the apiserver and all other services with a port see it."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+
+from msgspec import Struct
 
 from apimachinery import Obj
 
 
-@dataclass(frozen=True, slots=True)
-class User:
+class User(Struct, frozen=True):
     name: str
     groups: tuple[str, ...] = ()
     uid: str = ""
-    extra: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    extra: Mapping[str, tuple[str, ...]] = {}
 
     def info(self) -> Obj:
         """A `UserInfo` of authentication.k8s.io, without empty fields."""

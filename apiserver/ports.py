@@ -53,8 +53,7 @@ class Authenticator(Protocol):
 # -- Authorisation
 
 
-@dataclass(frozen=True, slots=True)
-class Attributes:
+class Attributes(Struct, frozen=True):
     """A question to the authorizers."""
 
     user: User

@@ -18,7 +18,6 @@ class Distribution:
         self.sum = 0.0
 
     def observe(self, value: float) -> None:
-        """Where a call costs too much, the caller may change `counts` and `sum` directly."""
         self.counts[bisect_left(self.bounds, value)] += 1
         self.sum += value
 

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from typing import Protocol, TypeVar
 
 T = TypeVar("T")
-#: Maps a random hexadecimal digit to one that is valid as a UUID's variant.
-_VARIANTS = {digit: "89ab"[number % 4] for number, digit in enumerate("0123456789abcdef")}
+#: Maps a hexadecimal digit to one that is valid as a UUID's variant.
+_VARIANTS = bytes.maketrans(b"0123456789abcdef", b"89ab" * 4)
 _LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
@@ -23,33 +23,21 @@ class Rng(Protocol):
     def getrandbits(self, k: int) -> int: ...
 
 
-class _Entropy:
-    """Random bytes in stock, since each read is a system call. A forked process begins without any."""
-
-    def __init__(self) -> None:
-        self._drop()
-        os.register_at_fork(after_in_child=self._drop)
-
-    def _drop(self) -> None:
-        self._pool, self._used = b"", 0
-
-    def __call__(self, count: int) -> bytes:
-        start = self._used
-        self._used = start + count
-        found = self._pool[start : self._used]
-        if len(found) < count:
-            self._pool, self._used = os.urandom(4096), count
-            found = self._pool[:count]
-        return found
-
-
-_random = _Entropy()
+#: A forked process begins without any.
+_uuids: list[str] = []
+os.register_at_fork(after_in_child=_uuids.clear)
 
 
 def uuid4() -> str:
-    """A random UUID as text; `uuid.uuid4` takes three times as long, and every request needs one."""
-    text = _random(16).hex()
-    return f"{text[:8]}-{text[8:12]}-4{text[13:16]}-{_VARIANTS[text[16]]}{text[17:20]}-{text[20:]}"
+    """A random UUID as text (RFC 9562). Every request needs one, and 128 at once cost less than a dozen of `uuid`."""
+    try:
+        return _uuids.pop()
+    except IndexError:
+        rows = bytearray(os.urandom(128 * 18).hex(" ", 18), "ascii")
+    rows[8::37] = rows[13::37] = rows[18::37] = rows[23::37] = b"-" * 128
+    rows[14::37], rows[19::37] = b"4" * 128, rows[19::37].translate(_VARIANTS)
+    _uuids.extend(rows.decode().split())
+    return uuid4()
 
 
 def suffix(rng: Rng) -> str:

@@ -8,6 +8,7 @@ functions change the new object in place, and it may then share parts with the o
 from __future__ import annotations
 
 import copy
+from collections.abc import Iterable
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -134,20 +135,21 @@ def _disabled() -> dict[str, dict[str, Any]]:
 
 
 def _drop_disabled(info: ResourceInfo, obj: Obj) -> None:
-    _drop(obj, _disabled().get(f"{info.storage_api_version} {info.kind}", {}))
+    if fields := _disabled().get(f"{info.storage_api_version} {info.kind}"):
+        _drop((obj,), fields)
 
 
-def _drop(value: Any, fields: dict[str, Any]) -> None:
-    """Removes the ends of the tree from a part of an object; `*` stands for all elements of a list or map."""
-    for name, below in fields.items():
-        if name == "*":
-            for one in value.values() if isinstance(value, dict) else value:
-                _drop(one, below)
-        elif name in value:
+def _drop(parts: Iterable[Obj], fields: dict[str, Any]) -> None:
+    """Removes the ends of the tree from parts of an object; `*` stands for all elements of a list or map."""
+    for part in parts:
+        for name in fields.keys() & part.keys():
+            below, value = fields[name], part[name]
             if not below:
-                del value[name]
-            elif value[name]:
-                _drop(value[name], below)
+                del part[name]
+            elif value and "*" in below:
+                _drop(value.values() if isinstance(value, dict) else value, below["*"])
+            elif value:
+                _drop((value,), below)
 
 
 def advice(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> list[str]:

@@ -7,8 +7,10 @@ apiserver does not answer, only requests with cached answers are allowed.
 
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any
+
+from msgspec.structs import replace
 
 from apimachinery.user import ANONYMOUS, User
 from component_base.clock import Clock

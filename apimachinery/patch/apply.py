@@ -4,6 +4,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from msgspec import structs
+
 from apimachinery import Obj
 from apimachinery.alike import same
 from apimachinery.decode import parse, typed
@@ -102,7 +104,7 @@ def apply(
             # Not those between kubectl's server-side apply and its own earlier client-side apply.
             earlier = last_applied.owned(current, info.api_version, root)
             rest = {one: fieldset.difference(owned.fields, earlier) for one, owned in conflicts.items()}
-            conflicts = {one: replace(conflicts[one], fields=fields) for one, fields in rest.items() if fields}
+            conflicts = {one: structs.replace(conflicts[one], fields=fields) for one, fields in rest.items() if fields}
         if conflicts and not force:
             raise _conflict(conflicts)
     except granular.KeyMissing as error:

@@ -5,7 +5,7 @@ atomic. The fields of maps and structs are separate unless they are marked as at
 """
 
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from operator import eq
 from typing import Any
@@ -183,31 +183,24 @@ def _grouped(items: list[Any] | None, typed: Field) -> dict[str, list[Any]]:
     return groups
 
 
-def _pairs(old: Any, new: Any, typed: Field) -> Iterator[tuple[str, Any, Any, Field]]:
-    """The separate parts of two maps: path element, both values, type."""
-    for name, value in new.items():
-        yield fieldset.field(name), old.get(name, _ABSENT), value, child_of(typed, name)
-    for name, value in old.items():
-        if name not in new:
-            yield fieldset.field(name), value, _ABSENT, child_of(typed, name)
-
-
 def compare(old: Any, new: Any, typed: Field, equal: Callable[[Any, Any], bool] = eq) -> Comparison:
     """The fields that were added, changed and removed between `old` and `new`."""
     found = Comparison(equal=equal)
-    _compare(old, new, typed, (), found)
+    if not equal(old, new):
+        _compare(old, new, typed, (), found)
     return found
 
 
 def _compare(old: Any, new: Any, typed: Field, path: Path, found: Comparison) -> None:
-    if found.equal(old, new):
-        return
+    """Notes what differs between two values that are not equal."""
     if old is _ABSENT or new is _ABSENT:
         whole, fields = (new, found.added) if old is _ABSENT else (old, found.removed)
         fieldset.graft(fields, path, _whole(whole, typed))
     elif _have_parts(is_map, old, new, typed):
-        for step, was, becomes, part in _pairs(old or {}, new or {}, typed):
-            _compare(was, becomes, part, (*path, step), found)
+        old, new = old or {}, new or {}
+        for name in new | old:
+            if not found.equal(was := old.get(name, _ABSENT), becomes := new.get(name, _ABSENT)):
+                _compare(was, becomes, child_of(typed, name), (*path, f"f:{name}"), found)
     elif _have_parts(is_list, old, new, typed):
         _compare_items(old, new, typed, path, found)
     else:

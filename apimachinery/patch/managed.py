@@ -1,9 +1,11 @@
 """Reads, updates and writes `metadata.managedFields`, which records who manages which fields of an object."""
 
-from dataclasses import dataclass, replace
 from functools import lru_cache
 from operator import eq
 from typing import Any, NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from apimachinery.alike import Remembered, content, same
 from apimachinery.errors import StatusError
@@ -59,8 +61,7 @@ def order(manager: Manager) -> tuple[str, str, str, bool, str]:
     return quote(name), operation, version, not subresource, subresource
 
 
-@dataclass(frozen=True, slots=True)
-class Owned:
+class Owned(Struct, frozen=True):
     """The fields of one manager, the version in which it wrote them, and when."""
 
     fields: Fields
@@ -144,16 +145,12 @@ def write(managers: Managers, held: Any = ()) -> list[dict[str, Any]]:
         )
         for manager, owned in managers.items()
     ]
-    entries.sort(
-        key=lambda one: (
-            one["operation"],
-            one.get("time", ""),
-            one["manager"],
-            one["apiVersion"],
-            one.get("subresource", ""),
-        )
-    )
-    return entries
+    return sorted(entries, key=_place)
+
+
+def _place(entry: dict[str, Any]) -> tuple[str, ...]:
+    time, subresource = entry.get("time", ""), entry.get("subresource", "")
+    return entry["operation"], time, entry["manager"], entry["apiVersion"], subresource
 
 
 def _entry(name: str, operation: str, api_version: str, time: str, fields: Fields, subresource: str) -> dict[str, Any]:
@@ -181,7 +178,9 @@ def bare(obj: dict[str, Any]) -> dict[str, Any]:
     metadata = obj.get("metadata")
     if not metadata or "managedFields" not in metadata:
         return obj
-    return obj | {"metadata": {name: value for name, value in metadata.items() if name != "managedFields"}}
+    metadata = metadata.copy()
+    del metadata["managedFields"]
+    return obj | {"metadata": metadata}
 
 
 def empty_object(typed: Field) -> dict[str, Any]:
@@ -276,15 +275,18 @@ def strip(fields: Fields) -> Fields:
 
 def record(managers: Managers, found: granular.Comparison, manager: Manager, api_version: str, now: str) -> Managers:
     """The managers after `manager` has made the given changes by a request other than apply."""
-    left, _ = take(managers, found)
     mine = strip(fieldset.union(found.modified, found.added))
+    is_renewal = mine and mine == found.modified and not (found.added or found.removed) and manager in managers
+    if is_renewal and len(managers) == 1 and not fieldset.difference(mine, managers[manager].fields):  # as of a Lease
+        return {manager: Owned(managers[manager].fields, api_version, now)}
+    left, _ = take(managers, found)
     if not mine:
         return left
     before = left.get(manager)
     if before is not None:
         mine = fieldset.union(before.fields, mine)
     left[manager] = Owned(mine, api_version, now)
-    return _capped(left)
+    return _capped(left) if len(left) > _MAX_UPDATERS else left
 
 
 def _capped(managers: Managers) -> Managers:
@@ -359,7 +361,7 @@ def update(
     held = ((old or {}).get("metadata") or {}).get("managedFields")
     reset = not subresource and (entries == [] or entries == [{}])
     own = {} if reset or subresource or entries == held else read(entries)
-    managers = {} if reset else own or read(held, trusted=True)
+    managers = own or (read(held, trusted=True) if held and not reset else {})
     if not managers:
         store(new, {})
         if old is None and (fields := _of_new(info, new)):  # the creator owns everything

@@ -4,8 +4,9 @@ A Scale is not stored: its managedFields are those of the scaled object, reduced
 through the Scale, its managers are copied back to the object, under the subresource `scale`.
 """
 
-from dataclasses import replace
 from typing import Any
+
+from msgspec.structs import replace
 
 from apimachinery.patch import fieldset, managed
 from apimachinery.patch.managed import Managers, Owned

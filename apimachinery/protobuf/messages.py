@@ -96,10 +96,8 @@ def _object(type_name: str, parent: str, data: bytes, start: int, end: int) -> d
                 out.pop(slot.name, None)
             else:
                 out[slot.name] = value
-    if type_name == parent:
-        whole = types().by_name[type_name]
-        if isinstance(whole, ObjectNode) and not whole.always <= out.keys():
-            whole.complete(out)
+    if type_name == parent and isinstance(whole := types().by_name[type_name], ObjectNode):
+        whole.complete(out)
     return out
 
 

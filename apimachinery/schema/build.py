@@ -3,10 +3,11 @@
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final
 
 import orjson
+from msgspec.structs import replace
 
 from apimachinery.alike import Remembered, content, trimmed
 from apimachinery.gvk import GroupVersionKind, version_rank
@@ -96,27 +97,26 @@ class _Builder:
             if not isinstance(node, nodes.ObjectNode):
                 continue
             if at_once:
-                self._fill(node)
+                node.fields = self._fields(name)
             else:
-                node.postpone(self._fill)
+                node.fill = partial(self._fields, name)
+            node.atomic = schema.get("x-kubernetes-map-type") == "atomic"
             for one in schema.get(_KINDS, ()):
                 kinds[GroupVersionKind(one["group"], one["version"], one["kind"])] = node
         return Types(self.nodes, kinds)
 
-    def _fill(self, node: nodes.ObjectNode) -> None:
-        name, schema = node.name, self._raw[node.name]
+    def _fields(self, name: str) -> dict[str, nodes.Field]:
+        schema = self._raw[name]
         required = frozenset(schema.get("required", ()))
         properties = schema.get("properties", {})
         known = facts.by_name(name)
         fields = {key: self._field(key, value, key in required, known.get(key)) for key, value in properties.items()}
         for key in _KEPT_EMPTY.get(name, ()):
-            fields[key] = fields[key]._replace(drops_zero=False)
+            fields[key] = replace(fields[key], drops_zero=False)
         for key in fields:
             if (name, key) in _NULLS:
-                fields[key] = fields[key]._replace(always=True, null=True)
-        node.fields = fields
-        node.always = frozenset(key for key, field in fields.items() if field.always)
-        node.atomic = schema.get("x-kubernetes-map-type") == "atomic"
+                fields[key] = replace(fields[key], always=True, null=True)
+        return fields
 
     def _field(self, name: str, schema: Mapping[str, Any], required: bool, fact: facts.Fact | None) -> nodes.Field:
         strategy = schema.get("x-kubernetes-patch-strategy", "")

@@ -7,7 +7,8 @@ case-sensitive, a wrong type is an error, an unknown field is reported and dropp
 import re
 from base64 import b64decode, b64encode
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeAlias
+from functools import cached_property
+from typing import Any, TypeAlias
 
 from msgspec import Struct
 
@@ -229,7 +230,7 @@ class TimeNode(SchemaNode):
     def decode(self, value: Any, place: Place, findings: Findings) -> Any:
         if type(value) is not str:
             raise Mismatch(value, "string")
-        if not self.micro and timestamps.PLAIN.fullmatch(value):
+        if (timestamps.PLAIN_MICRO if self.micro else timestamps.PLAIN).fullmatch(value):
             return value
         try:
             moment = timestamps.canonical(value, self.micro)
@@ -300,7 +301,7 @@ class MapNode(_Collection):
         return {}
 
 
-class Field(NamedTuple):
+class Field(Struct, frozen=True):
     """A field of an object, and what patches need to know about it."""
 
     name: str
@@ -324,10 +325,7 @@ class Field(NamedTuple):
 
 
 class ObjectNode(SchemaNode):
-    """A struct. `fields` is filled after all nodes exist, since types refer to each other.
-
-    With `postpone`, that happens at the first use of the type.
-    """
+    """A struct. Types refer to each other, so `fields` is set later, or `fill` makes them at their first use."""
 
     #: For custom kinds: no field is written unless somebody has set it.
     custom: bool = False
@@ -337,22 +335,17 @@ class ObjectNode(SchemaNode):
         parts = name.split(".")
         self.go_name = parts[-1]
         self.go_type = ".".join(parts[-2:])
-        self.fields: dict[str, Field] = {}
-        #: The fields that the server writes even if nobody has set them.
-        self.always: frozenset[str] = frozenset()
+        self.fill: Callable[[], dict[str, Field]] = dict
         self.atomic = False
 
-    def postpone(self, fill: "Callable[[ObjectNode], None]") -> None:
-        """`fill` sets `fields`, `always` and `atomic`; other threads may call it at the same time."""
-        del self.fields, self.always, self.atomic
-        self._fill = fill
+    @cached_property
+    def fields(self) -> dict[str, Field]:
+        return self.fill()
 
-    def __getattr__(self, name: str) -> Any:
-        """Called only for attributes that are not set."""
-        if name not in ("fields", "always", "atomic"):
-            raise AttributeError(name)
-        self._fill(self)
-        return self.__dict__[name]
+    @cached_property
+    def always(self) -> tuple[Field, ...]:
+        """The fields that the server writes even if nobody has set them."""
+        return tuple(one for one in self.fields.values() if one.always)
 
     def decode(self, value: Any, place: Place, findings: Findings) -> Any:
         if type(value) is not dict:
@@ -380,15 +373,15 @@ class ObjectNode(SchemaNode):
                         findings.emptied.append(((place, name), value))
         except Mismatch as wrong:
             raise DecodeError(self.complaint(wrong, place, fields[name].name)) from wrong
-        if not (findings.partial or self.always <= out.keys()):
+        if self.always and not findings.partial:
             self.complete(out)
         return out
 
     def complete(self, obj: dict[str, Any]) -> None:
         """Adds the zero values of absent fields that the server always writes."""
-        for name, known in self.fields.items():
-            if known.always and name not in obj:
-                obj[name] = None if known.null else known.node.unset()
+        for known in self.always:
+            if known.name not in obj:
+                obj[known.name] = None if known.null else known.node.unset()
 
     def complaint(self, wrong: Mismatch, place: Place, name: str) -> str:
         names: list[str] = []

@@ -158,12 +158,7 @@ class Chain(Admission):
             for step, timing in half.steps:
                 await step(request)
                 now = monotonic()
-                passed, seconds = timing.passed, now - at
-                if seconds <= FIRST_BOUND:  # nearly all calls; this runs several times for each write
-                    passed.counts[0] += 1
-                    passed.sum += seconds
-                else:
-                    passed.observe(seconds)
+                timing.passed.observe(now - at)
                 at = now
         except StatusError:
             now = monotonic()
@@ -209,7 +204,6 @@ def refuse(request: AdmissionRequest, why: object) -> StatusError:
 
 
 SECONDS = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5)
-FIRST_BOUND = SECONDS[0]
 ADMIT, VALIDATE = "admit", "validate"
 
 

@@ -6,7 +6,7 @@ user needs a verb on `resourceclaims/driver` with the driver's name: `arbitrary-
 `associated-node:update` for devices of the node on which the user's own pod runs.
 """
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from apimachinery import Obj, errors
 from apimachinery.errors import StatusError

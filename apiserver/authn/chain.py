@@ -6,8 +6,11 @@ learn of it, not be told that "system:anonymous" may not do something.
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Protocol
+
+from msgspec import Struct
+from msgspec.structs import replace
 
 from apimachinery import errors
 from apimachinery.fields import aggregate
@@ -28,8 +31,7 @@ class TokenRefused(Exception):
         self.reasons = reasons
 
 
-@dataclass(frozen=True, slots=True)
-class TokenIdentity:
+class TokenIdentity(Struct, frozen=True):
     """The token's user, and for which of the requested audiences the token is valid."""
 
     user: User

@@ -6,9 +6,10 @@ Either the verb `impersonate`, for everything the other user may do, or the pair
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from functools import partial
 from urllib.parse import unquote
+
+from msgspec.structs import replace
 
 from apimachinery import errors
 from apimachinery.errors import StatusError

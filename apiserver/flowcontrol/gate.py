@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterator
 
-from apiserver.flowcontrol.configuration import SECONDS, Configuration, Flow
+from apiserver.flowcontrol.configuration import Configuration, Flow
 from apiserver.flowcontrol.queues import TIME_OUT, QueuesFull, Ticket
 from apiserver.request.exchange import Exchange
 from apiserver.request.metrics import waited
@@ -98,12 +98,7 @@ class Gate:
         del self.present[ticket]
         now = self.clock.monotonic()
         if ticket.state == Ticket.EXECUTING:
-            seconds, runs = now - ticket.begun, flow.counts.runs
-            if 0.0 < seconds <= SECONDS[1]:  # nearly all requests
-                runs.counts[1] += 1
-                runs.sum += seconds
-            else:
-                runs.observe(seconds)
+            flow.counts.runs.observe(now - ticket.begun)
         ticket.level.leave(ticket, now)
 
     def _refused(self, flow: Flow, why: str) -> Busy:

@@ -76,7 +76,7 @@ class Level:
         self.waiting = 0
         self.seats_waiting = 0
         self.demand = Demand()
-        self._shape = shape
+        self.shape = shape
         self.queues = [Queue(index) for index in range(shape.queues)]
         #: Queues with waiting requests.
         self._lines: dict[int, Queue] = {}
@@ -86,15 +86,11 @@ class Level:
         self._at = 0.0
         self._next = 0
 
-    @property
-    def shape(self) -> Shape:
-        return self._shape
-
     def reshape(self, limit: int | None, shape: Shape, now: float) -> None:
         """Applies new settings. Waiting requests keep their places; queues that are no longer used drain."""
         self._advance(now)
         self.limit = limit
-        self._shape = shape
+        self.shape = shape
         for index in range(len(self.queues), shape.queues):
             self.queues.append(Queue(index))
         while len(self.queues) > shape.queues and not (self.queues[-1].waiting or self.queues[-1].executing):
@@ -105,26 +101,21 @@ class Level:
 
     def arrive(self, hand: tuple[int, ...], seats: int, now: float) -> Ticket:
         """The request's place; its state tells whether the request may start now. Raises Refused."""
-        if self.limit is None:
-            ticket = Ticket(self, None, seats, now)
-            self._begin(ticket, now)
-            return ticket
         self._advance(now)
-        if not hand:
+        if self.limit is None or not hand:
             if not self._fits(seats):
                 raise QueuesFull(CONCURRENCY_LIMIT)
             ticket = Ticket(self, None, seats, now)
             self._begin(ticket, now)
             return ticket
         queue = self._choose(hand)
-        if len(queue.waiting) >= self._shape.length and self.seats_executing >= self.limit:
+        if len(queue.waiting) >= self.shape.length and self.seats_executing >= self.limit:
             raise QueuesFull(QUEUE_FULL)
         ticket = Ticket(self, queue, seats, now)
         if not queue.executing and not queue.waiting:
             self._busy += 1
             queue.next_turn = self._virtual
         if not self.waiting and self._fits(seats):
-            self._charge(queue, seats)
             self._begin(ticket, now)
             return ticket
         queue.waiting.append(ticket)
@@ -141,20 +132,22 @@ class Level:
         if ticket.state == Ticket.DONE:
             return
         self._advance(now)
+        queue = ticket.queue
         if ticket.state == Ticket.EXECUTING:
-            self._end(ticket, now)
-        else:
-            self._give_up(ticket)
+            self.executing -= 1
+            self.seats_executing -= ticket.seats
+            if queue is not None:
+                queue.executing -= 1
+                queue.seats_executing -= ticket.seats
+                queue.next_turn -= (GUESS_SECONDS - (now - ticket.begun)) * ticket.seats
+        elif queue is not None:
+            self._take_out(queue, ticket)
+        if queue is not None and not queue.executing and not queue.waiting:
+            self._busy -= 1
         ticket.state = Ticket.DONE
         self.demand.note(now, self.seats_executing + self.seats_waiting)
         if self.waiting:
             self.dispatch(now)
-
-    def _give_up(self, ticket: Ticket) -> None:
-        queue = ticket.queue
-        assert queue is not None
-        self._take_out(queue, ticket)
-        self._calm(queue)
 
     def _take_out(self, queue: Queue, ticket: Ticket) -> None:
         queue.waiting.remove(ticket)
@@ -163,16 +156,6 @@ class Level:
         queue.seats_waiting -= ticket.seats
         self.waiting -= 1
         self.seats_waiting -= ticket.seats
-
-    def _end(self, ticket: Ticket, now: float) -> None:
-        self.executing -= 1
-        self.seats_executing -= ticket.seats
-        queue = ticket.queue
-        if queue is not None:
-            queue.executing -= 1
-            queue.seats_executing -= ticket.seats
-            queue.next_turn -= (GUESS_SECONDS - (now - ticket.begun)) * ticket.seats
-            self._calm(queue)
 
     # -- Turns
 
@@ -185,7 +168,6 @@ class Level:
                 return
             self._take_out(queue, ticket)
             self._next = queue.index + 1
-            self._charge(queue, ticket.seats)
             self._begin(ticket, now)
             if ticket.start is not None:
                 ticket.start()
@@ -204,19 +186,14 @@ class Level:
         self.executing += 1
         self.seats_executing += ticket.seats
         if ticket.queue is not None:
+            ticket.queue.next_turn += GUESS_SECONDS * ticket.seats
             ticket.queue.executing += 1
             ticket.queue.seats_executing += ticket.seats
         self.demand.note(now, self.seats_executing + self.seats_waiting)
 
-    def _charge(self, queue: Queue, seats: int) -> None:
-        queue.next_turn += GUESS_SECONDS * seats
-
     def _fits(self, seats: int) -> bool:
         """A request that needs more seats than the level has runs alone; otherwise it would never run."""
-        assert self.limit is not None
-        if seats > self.limit:
-            return self.seats_executing == 0
-        return self.seats_executing + seats <= self.limit
+        return self.limit is None or self.seats_executing + seats <= self.limit or not self.seats_executing
 
     def _choose(self, hand: tuple[int, ...]) -> Queue:
         """The queue of the hand with the least work, in seats, waiting and running."""
@@ -232,10 +209,6 @@ class Level:
                     if not load:
                         break
         return best
-
-    def _calm(self, queue: Queue) -> None:
-        if not queue.executing and not queue.waiting:
-            self._busy -= 1
 
     def _advance(self, now: float) -> None:
         """Advances virtual time: by real time, times the seats that each busy queue gets."""

@@ -16,7 +16,6 @@ from component_base.metrics_text import Family, labelled, publish
 _LEVEL_FROM = 2
 BYTES = (1e3, 1e4, 1e5, 1e6, 1e7, 1e8, 1e9)
 BODY_BYTES = tuple(range(50_000, 3_150_000, 100_000))
-QUICK, SMALL = SECONDS[0], BYTES[0]
 _VERBS = {"get": "GET", "list": "LIST", "watch": "WATCH", "create": "POST", "update": "PUT", "patch": "PATCH"}
 _VERBS |= {"delete": "DELETE", "deletecollection": "DELETE", "post": "POST", "put": "PUT", "head": "GET"}
 #: Upstream's verbs in the metric for the size of request bodies.
@@ -89,22 +88,12 @@ def record(exchange: Exchange, seconds: float) -> None:
         if series is None:
             return
         exchange.request_head.series = series
-    codes, times, sizes = series.codes, series.seconds, series.sizes
-    codes[status] = codes.get(status, 0) + 1
-    if seconds <= QUICK:  # nearly all; without waiting for others they would be in the same bucket
-        times.counts[0] += 1
-        times.sum += seconds
-    else:
-        times.observe(seconds)
-        if elsewhere := WAITED.get():
-            series.exclude(seconds, elsewhere)
-    if sizes is not None:
-        size = exchange.size if series.is_read else exchange.body_size
-        if size <= SMALL:
-            sizes.counts[0] += 1
-            sizes.sum += size
-        else:
-            sizes.observe(size)
+    series.codes[status] = series.codes.get(status, 0) + 1
+    series.seconds.observe(seconds)
+    if elsewhere := WAITED.get():
+        series.exclude(seconds, elsewhere)
+    if series.sizes is not None:
+        series.sizes.observe(exchange.size if series.is_read else exchange.body_size)
 
 
 def key_of(head: RequestHead) -> Key:

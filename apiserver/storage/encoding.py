@@ -30,7 +30,8 @@ def decode(data: bytes) -> Obj:
 def for_storage(obj: Obj) -> bytes:
     metadata = obj["metadata"]
     if "resourceVersion" in metadata or "selfLink" in metadata:
-        metadata = {k: v for k, v in metadata.items() if k not in ("resourceVersion", "selfLink")}
+        metadata = metadata | {"resourceVersion": None, "selfLink": None}
+        del metadata["resourceVersion"], metadata["selfLink"]
     ordered = {"kind": obj["kind"], "apiVersion": obj["apiVersion"], "metadata": metadata, **obj}
     ordered["metadata"] = metadata
     return orjson.dumps(ordered)

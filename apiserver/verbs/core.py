@@ -1,9 +1,11 @@
 """What every verb needs, and the query options that several of them share."""
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from math import inf
 from typing import Any
+
+from msgspec.structs import replace
 
 from apimachinery import errors
 from apimachinery.fields import Path, invalid

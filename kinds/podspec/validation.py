@@ -52,8 +52,8 @@ def _system_name(system: Obj, path: Path) -> Errors:
 
 _fields = TypeRules("core.v1.PodSpec", {**placement.PARTS, **security.PARTS, "PodOS": _system_name})
 _valid: Remembered[bool] = Remembered()
-_TOKEN_VOLUME = re.compile(rb'"kube-api-access-[a-z0-9]{5}"')
-_ANY_TOKEN_VOLUME = b'"kube-api-access-00000"'
+#: A pattern that began with the quote would be tried at each text of the spec.
+_TOKEN_VOLUME = re.compile(rb'k(?<="k)ube-api-access-([a-z0-9]{5})"')
 
 
 def bearer_of(spec: Obj, meta: Obj) -> Bearer:
@@ -70,13 +70,8 @@ def series(spec: Obj, bearer: Bearer) -> bytes:
     """
     if bearer.pod_name:
         return b""
-    text = content(spec)
-    made_up = set(_TOKEN_VOLUME.findall(text))
-    if len(made_up) > 1:
-        return b""
-    for name in made_up:
-        text = text.replace(name, _ANY_TOKEN_VOLUME)
-    return text
+    parts = _TOKEN_VOLUME.split(content(spec))
+    return b"" if len(set(parts[1::2])) > 1 else b'kube-api-access-00000"'.join(parts[::2])
 
 
 def pod_spec(spec: Obj, path: Path, bearer: Bearer = TEMPLATE) -> Errors:

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+from msgspec.structs import replace
+
 from apimachinery.schema import build, types
 from apimachinery.schema.nodes import ObjectNode
 
 
 def told(node: ObjectNode) -> tuple[object, ...]:
-    fields = {name: field._replace(node=field.node.go_type) for name, field in node.fields.items()}  # type: ignore[arg-type]
-    return fields, node.always, node.atomic
+    fields = {name: replace(field, node=field.node.go_type) for name, field in node.fields.items()}
+    return fields, [one.name for one in node.always], node.atomic
 
 
 def test_prepared_types_are_the_same() -> None:

@@ -18,6 +18,8 @@ from typing import Any, Final
 _TURNS: Final = 8
 #: With fewer requests that wait for an answer, giving up the turn costs more than it saves.
 _ENOUGH: Final = 8
+#: So much of a crowd is remembered from one request to the next.
+_FADING: Final = 0.99
 #: Begins a request of the cohort with this number; 0 if it goes alone.
 Begin = Callable[[int], None]
 
@@ -40,13 +42,13 @@ AT_ONCE, NEXT_TURN = Turn(0), Turn(1)
 class Cohorts:
     """One for all connections of a server."""
 
-    __slots__ = ("_crowded", "_left", "_number", "_waiting", "_working")
+    __slots__ = ("_crowd", "_left", "_number", "_waiting", "_working")
 
     def __init__(self) -> None:
         self._waiting: list[tuple[list[str], Begin]] = []
         self._number = 0
-        #: So many further requests expect company: after the answers to one cohort, its clients all ask again.
-        self._crowded = 0
+        #: The most requests under way lately: after the answers to one cohort, its clients all ask again.
+        self._crowd = 0.0
         #: Turns until the next cohort may begin.
         self._left = 0
         #: Requests of the present cohort whose answers have not begun.
@@ -54,13 +56,13 @@ class Cohorts:
 
     def add(self, begin: Begin, unanswered: int, scope: Mapping[str, Any]) -> None:
         """Calls `begin` at once, or with the next cohort. `unanswered`: requests under way, with this one."""
-        self._crowded = _ENOUGH if unanswered >= _ENOUGH else max(0, self._crowded - 1)
+        self._crowd = max(unanswered, self._crowd * _FADING)
         if self._left == _TURNS:  # the present one has not taken its first step
             self._working += 1
             begin(self._number)
             return
         if not self._waiting and not self._left:
-            if not self._crowded:
+            if self._crowd < _ENOUGH:
                 begin(0)
                 return
             asyncio.get_running_loop().call_soon(self._turn)
@@ -82,7 +84,8 @@ class Cohorts:
     def _turn(self) -> None:
         self._left = self._left - 1 if self._working and self._left else 0
         if not self._left and self._waiting:
-            waiting, self._waiting = self._waiting, []
+            half = max(_ENOUGH, round(self._crowd / 2))  # the other half works while this one waits for the store
+            waiting, self._waiting = self._waiting[:half], self._waiting[half:]
             self._number += 1
             self._working, self._left = len(waiting), _TURNS
             for _, begin in sorted(waiting, key=itemgetter(0)):

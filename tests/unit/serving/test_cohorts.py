@@ -80,7 +80,14 @@ async def test_the_first_who_come_back_after_a_crowd_go_together_too() -> None:
     await requests.turns(5)
     requests.come("bc", unanswered=1)
     assert await requests.turns(5) == "a1 a2 b1 c1 b2 c2"
-    requests.come("defghi", unanswered=1)
-    await requests.turns(5)
+    requests.come("d" * 30, unanswered=1)
+    await requests.turns(20)
     requests.come("yz", unanswered=1)
     assert (await requests.turns(1)).endswith("y1 y2 z1 z2"), "the crowd is over"
+
+
+async def test_a_crowd_goes_in_two_halves() -> None:
+    requests = Requests()
+    requests.come("a" * 10 + "b" * 10, unanswered=20)
+    await requests.turns(10)
+    assert requests.seen == [step for step in ("a1", "a2", "b1", "b2") for _ in range(10)]

@@ -329,7 +329,7 @@ class Manager:
         """`of_account` returns the client with which an account of kube-system writes; reads always use `client`."""
         self._recorders = [EventRecorder(client, "controllermanager", "", clock)]
         self._informers = Informers(client, clock, self._recorders[0])
-        self._runners: list[ControllerRunner] = []
+        self.runners: list[ControllerRunner] = []
         #: Those that watch kinds which come and go.
         self._followers: list[GarbageCollector | GatewayController] = []
         try:
@@ -348,7 +348,7 @@ class Manager:
             workers = entry.workers if isinstance(entry.workers, int) else int(values[entry.workers])
             self._recorders.append(recorder)
             executor = Executor(own, self._informers, recorder, clock)
-            self._runners.append(ControllerRunner(controller, executor, clock, workers))
+            self.runners.append(ControllerRunner(controller, executor, clock, workers))
 
     async def run(self) -> None:
         telling = [spawn(recorder.run(), "events") for recorder in self._recorders]
@@ -358,7 +358,7 @@ class Manager:
                 await self._informers.synced()
                 for follower in self._followers:
                     group.create_task(follower.follow_kinds())
-                for runner in self._runners:
+                for runner in self.runners:
                     group.create_task(runner.run())
         finally:
             # After a host's sleep its network may return later than the time: events wait longer than controllers run.

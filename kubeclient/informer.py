@@ -317,7 +317,7 @@ class Informer(Generic[V]):
             present.add(key := _key(_head(raw).metadata if self.synced.is_set() else self._put(raw)))
             if self.synced.is_set() and not self._has(key, raw):
                 changed.append(raw)
-            if number % SLICE == 0:
+            if number % SLICE == 0 and not self._params:  # a kubelet admits each of its pods by all others
                 await asyncio.sleep(0)
         for raw in changed:  # in one step: readers would act on a mixture of two states
             self._put(raw)

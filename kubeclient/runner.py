@@ -28,7 +28,7 @@ log = logging.getLogger(__name__)
 RECONCILES = Counter("skiff_controller_reconciles_total", "Keys worked on, by result.", ("controller", "result"))
 #: An object whose last two plans took longer than so many seconds to make rests for so many times as long. Otherwise
 #: a Service with thousands of pods is planned anew for each of their changes, and leaves no time for other objects.
-SLOW_SECONDS, REST_FACTOR, LONGEST_REST = 0.005, 9, 2.0
+SLOW_SECONDS, REST_FACTOR = 0.005, 9
 
 
 class Watcher:
@@ -77,6 +77,8 @@ class ControllerRunner:
         self._executor = executor
         self._clock = clock
         self._workers = workers
+        #: Seconds; see `SLOW_SECONDS`.
+        self.longest_rest = 2.0
         #: For keys whose last plan was slow: its seconds, and the end of their rest.
         self._slow: dict[str, tuple[float, float]] = {}
         self.queue: WorkQueue[str] = WorkQueue(controller.name, clock, controller.max_delay)
@@ -155,8 +157,8 @@ class ControllerRunner:
         began, (before, _) = self._clock.monotonic(), self._slow.pop(key, (0.0, 0.0))
         plan = controller.reconcile(key, self._clock.now())
         if (took := self._clock.monotonic() - began) > SLOW_SECONDS:
-            self._slow = {other: one for other, one in self._slow.items() if one[1] > began - LONGEST_REST}
-            self._slow[key] = took, began + took + min(REST_FACTOR * min(took, before), LONGEST_REST)
+            self._slow = {other: one for other, one in self._slow.items() if one[1] > began - self.longest_rest}
+            self._slow[key] = took, began + took + min(REST_FACTOR * min(took, before), self.longest_rest)
         if plan.apart and plan.requeue_after:  # also if one object is refused, with longer delays each time
             self.queue.add_after(key, plan.requeue_after)
         await self._executor.execute(identity, plan)

@@ -60,9 +60,6 @@ class Desk(Objects):
         self._folder = folder
         self._has_metrics = False
 
-    async def _rest(self) -> None:
-        await cluster_loop().rest()
-
     # Time and nodes
 
     async def advance(self, seconds: float) -> None:

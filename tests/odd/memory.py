@@ -148,7 +148,7 @@ class Services:
         self.zone = Zone("cluster.local", "10.96.0.10")
         feed(names, self.zone, Audience(()))
         self._proxy = ProxyService(proxy, _Kernel(), None, Network("node-1", cluster_cidr="10.244.0.0/16"), clock)
-        self._runners = manager._runners
+        self._runners = manager.runners
         #: Collection -> those that follow it.
         self.informers: dict[str, list[Informer[Any]]] = {}
         for informers in (manager._informers, scheduler, names, proxy):

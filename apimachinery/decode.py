@@ -185,18 +185,14 @@ def unreadable_kind(value: dict[str, Any]) -> str:
 def _check_kind(info: Kinded, api_version: str, kind: str) -> None:
     group, version = split_api_version(api_version)
     expected = join_api_version(info.group, info.version)
-    if kind == info.kind:
-        if api_version == expected or (api_version, kind) in _ALSO_TAKEN:
-            return
-        if type_of(group, version, kind) is not None:
-            raise bad_request(
-                f"the API version in the data ({api_version}) does not match the expected API version ({expected})"
-            )
-    if isinstance(info, ResourceInfo) and info.custom is not None:
-        if api_version != expected:
-            raise bad_request(
-                f"the API version in the data ({api_version}) does not match the expected API version ({expected})"
-            )
+    if kind == info.kind and (api_version == expected or (api_version, kind) in _ALSO_TAKEN):
+        return
+    is_custom = isinstance(info, ResourceInfo) and info.custom is not None
+    if api_version != expected and (is_custom or (kind == info.kind and type_of(group, version, kind) is not None)):
+        raise bad_request(
+            f"the API version in the data ({api_version}) does not match the expected API version ({expected})"
+        )
+    if is_custom:
         raise invalid(info.group, kind, "", [wrong(Path("kind"), kind, f"must be {info.kind}")])
     cause = "unknown conversion"
     if type_of(group, version, kind) is None:

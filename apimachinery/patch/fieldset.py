@@ -101,14 +101,11 @@ def difference(left: Node, right: Node) -> Node:
     """The members of `left` that are not in `right`; children of removed members stay."""
     result: Node = {}
     for step, node in left.items():
-        other = right.get(step)
         if step == SELF:
             continue
-        if other is None:
+        if (other := right.get(step)) is None:
             result[step] = node
-            continue
-        kept = _node(is_member(node) and not is_member(other), difference(node, other))
-        if kept is not None:
+        elif (kept := _node(is_member(node) and not is_member(other), difference(node, other))) is not None:
             result[step] = kept
     return result
 

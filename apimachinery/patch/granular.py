@@ -232,10 +232,7 @@ def _whole(value: Any, typed: Field) -> Fields:
     fields: Fields = {}
     if value and is_map(value, typed):
         for name, item in value.items():
-            if type(item) in _SCALARS:
-                fields[f"f:{name}"] = {}
-            else:
-                fields[f"f:{name}"] = _whole(item, child_of(typed, name))
+            fields[f"f:{name}"] = {} if type(item) in _SCALARS else _whole(item, child_of(typed, name))
     elif value and is_list(value, typed):
         part = item_of(typed)
         for step, items in _grouped(value, typed).items():

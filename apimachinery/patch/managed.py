@@ -276,8 +276,9 @@ def strip(fields: Fields) -> Fields:
 def record(managers: Managers, found: granular.Comparison, manager: Manager, api_version: str, now: str) -> Managers:
     """The managers after `manager` has made the given changes by a request other than apply."""
     mine = strip(fieldset.union(found.modified, found.added))
-    is_renewal = mine and mine == found.modified and not (found.added or found.removed) and manager in managers
-    if is_renewal and len(managers) == 1 and not fieldset.difference(mine, managers[manager].fields):  # as of a Lease
+    # As with a Lease: the only manager gives new values to its own fields.
+    is_renewal = mine and mine == found.modified and not (found.added or found.removed or found.elsewhere)
+    if is_renewal and managers.keys() == {manager} and not fieldset.difference(mine, managers[manager].fields):
         return {manager: Owned(managers[manager].fields, api_version, now)}
     left, _ = take(managers, found)
     if not mine:

@@ -197,18 +197,10 @@ class Level:
 
     def _choose(self, hand: tuple[int, ...]) -> Queue:
         """The queue of the hand with the least work, in seats, waiting and running."""
-        queues = self.queues
-        best = queues[hand[0]]
-        least = best.seats_waiting + best.seats_executing
-        if least:
-            for index in hand[1:]:
-                queue = queues[index]
-                load = queue.seats_waiting + queue.seats_executing
-                if load < least:
-                    best, least = queue, load
-                    if not load:
-                        break
-        return best
+        first = self.queues[hand[0]]
+        if not (first.seats_waiting or first.seats_executing):
+            return first
+        return min((self.queues[index] for index in hand), key=lambda one: one.seats_waiting + one.seats_executing)
 
     def _advance(self, now: float) -> None:
         """Advances virtual time: by real time, times the seats that each busy queue gets."""

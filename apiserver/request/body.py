@@ -25,7 +25,7 @@ def is_too_long(exchange: Exchange, limit: int = MAX_BODY_BYTES) -> bool:
 
 async def read(exchange: Exchange, limit: int = MAX_BODY_BYTES) -> bytes:
     """Raises StatusError 413 as soon as the body is too long, without reading the rest."""
-    if is_too_long(exchange, limit):
+    if (exchange.sink is None or exchange.sink.more_body) and is_too_long(exchange, limit):
         raise errors.too_large(limit)
     parts: list[bytes] = []
     size = 0

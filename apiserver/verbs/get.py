@@ -12,10 +12,7 @@ from apiserver.verbs.core import Core
 async def get(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     shape = exchange.choose()
     entry = await read(core, exchange, info)
-    if shape.plain:
-        await exchange.answer_json(200, served(info, entry))
-        return
-    await exchange.answer_json(200, core.renderer(exchange, info).object(entry))
+    await exchange.answer_json(200, served(info, entry) if shape.plain else core.renderer(exchange, info).object(entry))
 
 
 async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> CacheEntry:

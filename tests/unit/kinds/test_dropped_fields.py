@@ -1,0 +1,25 @@
+"""Each field of a feature that is off is dropped, wherever `make kubernetes` has found it."""
+
+from typing import Any
+
+import orjson
+import pytest
+
+from apimachinery.schema import definitions
+from kinds import writing
+
+DROPPED = orjson.loads(definitions.data("dropped.json"))
+
+
+def nested(names: list[str], value: Any) -> Any:
+    for name in reversed(names):
+        value = [value] if name == "*" else {name: value}
+    return value
+
+
+@pytest.mark.parametrize("kind", DROPPED)
+def test_it_goes_and_its_neighbour_stays(kind: str) -> None:
+    for *above, last in (path.split(".") for path in DROPPED[kind]):
+        obj = nested(above, {last: "x", "neighbour": "y"})
+        writing._drop([obj], writing._disabled()[kind])
+        assert obj == nested(above, {"neighbour": "y"})

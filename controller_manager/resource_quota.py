@@ -4,6 +4,7 @@ what is free again (upstream's pkg/controller/resourcequota).
 - A count follows at once when an object of a limited kind is deleted; when a pod ends, is resized or leaves a scope;
   when a Service's type changes, or a claim's size or class; and when the limits in a quota's status are not those that
   it wants. New objects cause no count: admission has charged them.
+- New limits get a second count, for what was let in during the first. It only adds, so that it undoes no charge.
 - All are counted again at intervals.
 """
 
@@ -18,7 +19,7 @@ from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
 from controller_manager.views import Pod, ResourceQuota, Service
 from kinds.core import quota
-from kinds.podspec.resources import Amounts, add
+from kinds.podspec.resources import Amounts, add, amounts
 from kubeclient import discovery
 from kubeclient.agreements.devices import DEVICE_CLASSES
 from kubeclient.agreements.volumes import CLAIMS, Claim
@@ -86,7 +87,7 @@ class ResourceQuotaController(Syncer):
             self._changed.add(new.metadata.uid)
         return new.is_terminal != old.is_terminal or new.metadata.uid in self._changed
 
-    async def sync(self, key: str, now: float) -> float | None:
+    async def sync(self, key: str, now: float, only_adds: bool = False) -> float | None:
         if (found := self._quotas.get(key)) is None:
             return None
         namespace, path = found.metadata.namespace, found.metadata.path(self._quotas.path)
@@ -113,16 +114,18 @@ class ResourceQuotaController(Syncer):
                 around = quota.Around(await self._items(DEVICE_CLASSES), pod, partial(tuple, items))
             count(stored, info, items, used, now, around)
         limits = {name: canonical(amount) for name, amount in hard.items()}
-        told = {name: str(amount) for name, amount in used.items() if name not in refusals}
         before = (stored.get("status") or {}).get("used") or {}
+        least = amounts(before) if only_adds else {}
+        told = {name: str(max(one, least.get(name, one))) for name, one in used.items() if name not in refusals}
         status = {"hard": limits, "used": told | {name: before[name] for name in refusals if name in before}}
         if stored.get("status") != status:
             # Written with the resourceVersion that was read, so that a charge by admission in between is not lost.
             await self._client.replace(f"{path}/status", {**stored, "status": status})
         if refusals:
             raise next(iter(refusals.values()))
-        only_pods = all(info.plural == "pods" for info in kinds)
-        return RECOUNT_PODS_SECONDS if only_pods else RECOUNT_SECONDS
+        if not only_adds and ((stored.get("status") or {}).get("hard") or {}) != limits:
+            return await self.sync(key, now, only_adds=True)
+        return RECOUNT_PODS_SECONDS if all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
 
     async def _items(self, path: str) -> Sequence[Obj]:
         """None if the apiserver does not serve the kind: --runtime-config may switch it off."""

@@ -64,8 +64,7 @@ class Graph:
         self.misplaced: list[tuple[Vertex, OwnerReference]] = []
 
     def observe(self, collection: str, meta: Meta) -> set[str]:
-        vertex = self.vertices.get(meta.uid)
-        if vertex is None:
+        if (vertex := self.vertices.get(meta.uid)) is None:
             vertex = self.vertices[meta.uid] = Vertex(meta.uid, "", meta)
         if not (meta.ownerReferences or vertex.owners or vertex.dependents or meta.deletionTimestamp):  # nobody cares
             vertex.collection, vertex.meta, vertex.absent_at = collection, meta, ""
@@ -80,8 +79,7 @@ class Graph:
         for gone in before - after:
             self._unlink(gone, meta.uid)
         for owner in vertex.owners:
-            above = self.vertices.get(owner.uid)
-            if above is None:
+            if (above := self.vertices.get(owner.uid)) is None:
                 virtual = Meta(name=owner.name, namespace=meta.namespace, uid=owner.uid)
                 above = self.vertices[owner.uid] = Vertex(owner.uid, "", virtual)
             above.dependents.add(meta.uid)
@@ -123,8 +121,7 @@ class Graph:
 
     def forget(self, uid: str, is_deleted: bool = True) -> set[str]:
         """`is_deleted`: nobody has to be asked whether it still exists."""
-        vertex = self.vertices.pop(uid, None)
-        if vertex is None:
+        if (vertex := self.vertices.pop(uid, None)) is None:
             return set()
         wanted = set(vertex.dependents)
         for owner in vertex.owners:

@@ -24,6 +24,14 @@ PODS, SERVICES = "/api/v1/pods", "/api/v1/services"
 NOW = 1_700_000_000.0
 
 
+class QuotaApi(MemoryApi):
+    """A status that was written is read with its object."""
+
+    def put(self, path: str, *rest: Any, **more: Any) -> dict[str, Any]:
+        written = self.objects[path.removesuffix("/status")] = super().put(path, *rest, **more)
+        return written
+
+
 def pod(name: str, cpu: str = "1", phase: str = "Running", **metadata: Any) -> dict[str, Any]:
     containers = [{"name": "c", "resources": {"requests": {"cpu": cpu}, "limits": {"cpu": cpu}}}]
     return {"metadata": {"name": name, **metadata}, "spec": {"containers": containers}, "status": {"phase": phase}}
@@ -176,7 +184,7 @@ def test_what_is_free_again_is_counted_at_once(collection: str, changes: list[di
 
 
 async def test_the_place_of_any_object_that_others_watch_is_free_at_once() -> None:
-    api, caches, asked = MemoryApi(), Caches(), list[str]()
+    api, caches, asked = QuotaApi(), Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, api.client())
     controller.watch(asked.append)
     found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/deployments.apps": "1"}}}
@@ -192,7 +200,7 @@ async def test_the_place_of_any_object_that_others_watch_is_free_at_once() -> No
 
 
 async def test_so_is_that_of_an_object_which_only_the_garbage_collector_watches() -> None:
-    api, caches, asked = MemoryApi(), Caches(), list[str]()
+    api, caches, asked = QuotaApi(), Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, api.client())
     controller.watch(asked.append)
     found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/configmaps": "1"}}}
@@ -215,7 +223,7 @@ async def test_so_is_that_of_an_object_which_only_the_garbage_collector_watches(
 
 async def test_kinds_that_the_apiserver_does_not_serve_do_not_stop_the_count() -> None:
     """Such as ResourceClaims, after `--runtime-config=resource.k8s.io/v1=false`."""
-    api, caches = MemoryApi(), Caches()
+    api, caches = QuotaApi(), Caches()
     controller = ResourceQuotaController(caches.informers, api.client())
     path = "/api/v1/namespaces/x/resourcequotas/q"
     found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"requests.example.com/gpu": "4"}}}
@@ -233,7 +241,7 @@ async def test_nor_does_a_custom_kind_that_cannot_be_listed(
     monkeypatch: pytest.MonkeyPatch, before: dict[str, str]
 ) -> None:
     """As while its conversion webhook is down, whose pods may need room in this very quota."""
-    api, caches = MemoryApi(), Caches()
+    api, caches = QuotaApi(), Caches()
     client, path = api.client(), "/api/v1/namespaces/x/resourcequotas/q"
     controller = ResourceQuotaController(caches.informers, client)
     hard = {"pods": "1", "count/crontabs.example.com": "5"}
@@ -288,3 +296,25 @@ def test_which_kinds_a_quota_limits() -> None:
 def test_names_of_kinds_that_are_not_built_in_are_left_for_discovery() -> None:
     names = ["count/deployments.apps", "count/crontabs.example.com", "pods", "requests.example.com/gpu"]
     assert uncounted(names, limited_kinds(names)) == {"count/crontabs.example.com"}
+
+
+@pytest.mark.parametrize(("stored", "charged"), [(1, 0), (0, 1)])
+async def test_a_pod_counts_that_is_let_in_while_new_limits_come_into_force(
+    stored: int, charged: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Either just before that, without a charge; or just after it, and it is not stored yet."""
+    api, caches, path = QuotaApi(), Caches(), "/api/v1/namespaces/x/resourcequotas/q"
+    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"pods": "1"}}}
+    api.put(path, found, new=True)
+    caches.put("/api/v1/resourcequotas", found)
+
+    async def write_status(_: str, body: dict[str, Any]) -> None:
+        if "status" not in api.objects[path]:
+            body["status"]["used"] = {"pods": str(charged)}
+            api.put("/api/v1/namespaces/x/pods", {"metadata": {"name": ""}, "items": [pod("a")] * stored}, new=True)
+        api.put(path, body)
+
+    client = api.client()
+    monkeypatch.setattr(client, "replace", write_status)
+    await ResourceQuotaController(caches.informers, client).sync("x/q", NOW)
+    assert api.objects[path]["status"]["used"] == {"pods": "1"}

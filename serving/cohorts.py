@@ -18,8 +18,8 @@ from typing import Any, Final
 _TURNS: Final = 8
 #: With fewer requests that wait for an answer, giving up the turn costs more than it saves.
 _ENOUGH: Final = 8
-#: So much of a crowd is remembered from one request to the next.
-_FADING: Final = 0.99
+#: So much of a crowd is remembered from one request to the next; less if the next comes alone.
+_KEPT, _KEPT_IF_ALONE = 0.99, 0.75
 #: Begins a request of the cohort with this number; 0 if it goes alone.
 Begin = Callable[[int], None]
 
@@ -56,7 +56,7 @@ class Cohorts:
 
     def add(self, begin: Begin, unanswered: int, scope: Mapping[str, Any]) -> None:
         """Calls `begin` at once, or with the next cohort. `unanswered`: requests under way, with this one."""
-        self._crowd = max(unanswered, self._crowd * _FADING)
+        self._crowd = max(unanswered, self._crowd * (_KEPT if unanswered > 1 else _KEPT_IF_ALONE))
         if self._left == _TURNS:  # the present one has not taken its first step
             self._working += 1
             begin(self._number)

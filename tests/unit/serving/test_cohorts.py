@@ -76,11 +76,11 @@ async def test_a_request_that_waits_for_something_does_not_hold_the_next_cohort(
 
 async def test_the_first_who_come_back_after_a_crowd_go_together_too() -> None:
     requests = Requests()
-    requests.come("a")
+    requests.come("a", unanswered=32)
     await requests.turns(5)
     requests.come("bc", unanswered=1)
     assert await requests.turns(5) == "a1 a2 b1 c1 b2 c2"
-    requests.come("d" * 30, unanswered=1)
+    requests.come("def", unanswered=1)
     await requests.turns(20)
     requests.come("yz", unanswered=1)
     assert (await requests.turns(1)).endswith("y1 y2 z1 z2"), "the crowd is over"

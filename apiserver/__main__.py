@@ -58,8 +58,12 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         by_name=options.certificates_by_name(values["tls-sni-cert-key"]),
         security="; ".join(values["strict-transport-security-directives"]),
         polling=Polling(clock.monotonic) if has_cpu_to_spare() else None,
-        leaving_chance=values["goaway-chance"] or (0.0 if worker.is_alone else workers.LEAVING_CHANCE),
     )
+
+    def shed(chance: float) -> None:
+        server.state.leaving_chance = values["goaway-chance"] or chance
+
+    shed(0.0 if worker.count == 1 else workers.LEAVING_CHANCE)
     background = [*assembly.start(), spawn(vitals.watch_loop(clock), "watch the event loop")]
     vitals.watch_collector(clock)
     keeping = waiting = spawn(stop.wait(), "wait for the end")
@@ -80,7 +84,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             sys.stdout.write(f"apiserver: serving https://{authority(chosen.address, server.port)}{which}\n")
             sys.stdout.flush()
             if worker.is_first and not worker.is_alone:
-                others = workers.Others(worker.sockets, server.port, values["workers"], most, clock)
+                others = workers.Others(worker.sockets, server.port, values["workers"], most, clock, shed)
                 background.append(keeping := spawn(run_until(stop, others.keep()), "keep workers"))
         await stop.wait()
         if answering is not None:  # the next worker with this number may come before all of this one's clients are gone
@@ -102,7 +106,7 @@ def main() -> int:
     chosen = options.parse()
     if not chosen.values["check"]:
         logs.setup("apiserver", chosen.values["v"], chosen.values["logging-format"])
-    most = max(chosen.values["workers"], chosen.values["most-workers"] or len(os.sched_getaffinity(0)) - 1)
+    most = max(chosen.values["workers"], chosen.values["most-workers"] or len(os.sched_getaffinity(0)))
     if (worker := workers.started_by_another()) is not None or most == 1:
         return run_service(lambda stop: serve(chosen, worker or Worker(), most, stop))
     first = Worker(count=chosen.values["workers"], sockets=f"skiff-apiserver-{uuid.uuid4()}-")

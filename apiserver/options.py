@@ -69,7 +69,7 @@ def _serving(flags: FlagSet) -> None:
     flags.boolean("enable-priority-and-fairness", True, "queue requests by FlowSchemas and priority levels")
     flags.boolean("check", False, "only check the flags and their files, and end")
     flags.integer("workers", 1, "processes that serve the port together", minimum=1)
-    flags.integer("most-workers", 1, "so many while they are busy; 0: one less than the host's cores", minimum=0)
+    flags.integer("most-workers", 1, "so many while they are busy; 0: as many as the host has cores", minimum=0)
     help = "max-age=SECONDS, includeSubDomains, preload: browsers that were here once only come by HTTPS (RFC 6797)"
     flags.add(Flag("strict-transport-security-directives", (), help, "strings", _directives, repeated=True))
     flags.number("goaway-chance", 0, "part of the requests after which the client has to connect anew")

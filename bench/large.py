@@ -236,7 +236,9 @@ def main() -> None:
     given = parser.parse_args()
     for nodes, upstream in itertools.product(given.nodes, (None, given.upstream) if given.upstream else (None,)):
         # Or nodes that renew their Leases late are given up, with all their pods.
-        with started(upstream, f"--node-monitor-grace-period={50 * given.slower}s") as plane:
+        patience = f"--node-monitor-grace-period={50 * given.slower}s"
+        workers = [] if upstream else [f"--most-workers={CORES if given.slower > 1 else 0}"]  # as under `skiff up`
+        with started(upstream, patience, serving=workers) as plane:
             plane.start_scheduler()
             who = f"{nodes} nodes, {'upstream' if upstream else 'ours'}"
             print(f"\n{who:27}rate      median  99th centile;  CPU and memory of services", flush=True)

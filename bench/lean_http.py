@@ -33,6 +33,8 @@ class LeanConnection:
 
     async def exchange(self, request: bytes) -> bytes:
         """The body of the answer. Raises RuntimeError for anything but success."""
+        if self.writer.is_closing():  # only now: a server closes connections that begin with silence
+            self.reader, self.writer = await self.again()
         self.writer.write(request)
         head = (await self.reader.readuntil(b"\r\n\r\n")).lower()
         _, has_length, rest = head.partition(b"\r\ncontent-length:")
@@ -44,11 +46,10 @@ class LeanConnection:
                 chunks.append((await self.reader.readexactly(size + 2))[:-2])
             await self.reader.readexactly(2)
             body = b"".join(chunks)
-        if (status := int(head[9:12])) >= 400:
-            raise RuntimeError(f"{status}: {body[:200]!r}")
         if b"\r\nconnection: close" in head:
             self.writer.close()
-            self.reader, self.writer = await self.again()
+        if (status := int(head[9:12])) >= 400:
+            raise RuntimeError(f"{status}: {body[:200]!r}")
         return body
 
     async def length(self, request: bytes) -> int:

@@ -4,7 +4,7 @@ import re
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -151,8 +151,8 @@ class Plane(ExitStack):
 
 
 @contextmanager
-def started(upstream: Path | None, *flags: str, **more: Any) -> Iterator[Plane]:
-    """A plane in a temporary folder, with these flags for controllers and a namespace `bench`. `more` goes to Plane."""
+def started(upstream: Path | None, *flags: str, serving: Sequence[str] = (), **more: Any) -> Iterator[Plane]:
+    """A plane in a temporary folder, with a namespace `bench`. `flags` are for controllers, the rest for Plane."""
 
     async def prepare() -> None:
         async with RestClient(plane.config) as client:
@@ -160,7 +160,7 @@ def started(upstream: Path | None, *flags: str, **more: Any) -> Iterator[Plane]:
 
     with (
         tempfile.TemporaryDirectory(prefix="skiff-bench-", ignore_cleanup_errors=True) as folder,
-        Plane(Path(folder), upstream, **more) as plane,
+        Plane(Path(folder), upstream, *serving, **more) as plane,
     ):
         plane.start_controllers(*flags)
         uvloop.run(prepare())

@@ -6,9 +6,11 @@ files have changed, new connections use them within a second, without polling.
 
 import asyncio
 import logging
+import select
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from itertools import chain
 from pathlib import Path
 from types import MappingProxyType
@@ -20,6 +22,7 @@ from uvicorn.config import Config
 from component_base.clock import Clock, SystemClock
 from component_base.handshakes import USUAL, Handshakes
 from component_base.polling import Polling
+from component_base.tasks import spawn
 from serving import any_certificate
 from serving.protocol import ServiceProtocol, ServiceState
 
@@ -29,6 +32,8 @@ App = Callable[[Any, Any, Any], Awaitable[None]]
 #: How long idle connections stay open: longer than clients keep theirs, so that the client closes first.
 KEEP_ALIVE_SECONDS = 180
 RELOAD_SECONDS = 1.0
+#: So many new connections may wait for their turn.
+BACKLOG = 1024
 
 
 def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]]) -> App:
@@ -51,16 +56,11 @@ class HttpServer:
     def __init__(self, app: App, address: str, port: int, *, clock: Clock | None = None) -> None:
         self._app = app
         self._address = address
-        self._port = port
+        #: After `start` the actual one, also if 0 was requested.
+        self.port = port
         self._clock = clock or SystemClock()
-        self._server: asyncio.Server | None = None
-        self._state = ServiceState(self._clock)
-
-    @property
-    def port(self) -> int:
-        """The actual port, also if 0 was requested."""
-        assert self._server is not None, "start() first"
-        return self._server.sockets[0].getsockname()[1]
+        self._accepting: asyncio.Task[None] | None = None
+        self.state = ServiceState(self._clock)
 
     def protocols(self) -> Callable[[], ServiceProtocol]:
         """A factory of protocols, each for one connection that does not come through the port."""
@@ -80,40 +80,43 @@ class HttpServer:
         vars(uvicorn)["Config"] = Config  # `load` asks the package for it, which would import all of that
         config.load()
         loop = asyncio.get_running_loop()
-        return lambda: ServiceProtocol(config, self._state, {}, loop)
+        return lambda: ServiceProtocol(config, self.state, {}, loop)
 
     async def start(self, listener: socket.socket | None = None) -> None:
         """`listener` is the result of `listen`, which is called otherwise. Raises OSError like that."""
         protocols = self.protocols()
-        listener = listener or listen(self._address, self._port, self._reuse_port)
+        listener = listener or listen(self._address, self.port, self._reuse_port)
         try:
             context = self.ssl_context()
-            loop = asyncio.get_running_loop()
-            self._server = await loop.create_server(protocols, sock=listener, ssl=context, backlog=1024)
+            listener.listen(BACKLOG)
         except BaseException:
             listener.close()
             raise
+        self.port = listener.getsockname()[1]
+        self._accepting = spawn(_accept(listener, protocols, context), f"accept on port {self.port}")
+        self._accepting.add_done_callback(lambda _: listener.close())
 
     def ssl_context(self) -> ssl.SSLContext | None:
         return None
 
     async def stop(self, grace: float = 2.0) -> None:
         """Accepts no new connections; running requests get `grace` seconds, then they are cancelled."""
-        if self._server is None:
+        if self._accepting is None:
             return
-        self._server.close()
-        self._state.outbox.flush()
-        connections = [c for c in self._state.connections if isinstance(c, ServiceProtocol)]
+        self._accepting.cancel()
+        await asyncio.wait([self._accepting])
+        self.state.outbox.flush()
+        connections = [c for c in self.state.connections if isinstance(c, ServiceProtocol)]
         for connection in connections:
             connection.shutdown()
-        self._state.cohorts.begin_all()
-        if self._state.tasks:
-            await asyncio.wait(list(self._state.tasks), timeout=grace)
-        for connection in [c for c in self._state.connections if isinstance(c, ServiceProtocol)]:
+        self.state.cohorts.begin_all()
+        if self.state.tasks:
+            await asyncio.wait(list(self.state.tasks), timeout=grace)
+        for connection in [c for c in self.state.connections if isinstance(c, ServiceProtocol)]:
             connection.abandon()
-        for writer in list(self._state.taken):
+        for writer in list(self.state.taken):
             writer.close()
-        left = list(self._state.tasks)
+        left = list(self.state.tasks)
         for task in left:
             task.cancel()
         await asyncio.gather(*left, return_exceptions=True)
@@ -132,7 +135,6 @@ class HttpsServer(HttpServer):
         clock: Clock | None = None,
         reuse_port: bool = False,
         any_certificate: bool = False,
-        leaving_chance: float = 0.0,
         security: str = "",
         by_name: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
         handshakes: Handshakes = USUAL,
@@ -140,16 +142,15 @@ class HttpsServer(HttpServer):
     ) -> None:
         """With `client_ca_files`, clients may present a certificate, which one of these authorities must have signed.
 
-        With `any_certificate` it does not fail: the application checks the issuer for every request. `leaving_chance`
-        is the part of the requests after which the client has to connect anew, perhaps to another server of the port.
+        With `any_certificate` it does not fail: the application checks the issuer for every request.
         `security` is the header Strict-Transport-Security of all answers.
         `by_name` has certificates and keys for clients that ask for one of these hosts; `*.` stands for one label.
         """
         super().__init__(app, address, port, clock=clock)
         self._reuse_port = reuse_port
-        self._state.leaving_chance, self._state.polling = leaving_chance, polling
+        self.state.polling = polling
         if security:
-            self._state.more = (b"strict-transport-security: " + security.encode(),)
+            self.state.more = (b"strict-transport-security: " + security.encode(),)
         self._certificate_file = Path(certificate_file)
         #: "" is for all other hosts.
         self._pairs = {**by_name, "": (self._certificate_file, Path(key_file))}
@@ -203,6 +204,42 @@ class HttpsServer(HttpServer):
             if self._any_certificate:
                 any_certificate.accept(context, self._client_ca_files)
         return context
+
+
+async def _accept(listener: socket.socket, protocols: Callable[[], Any], tls: ssl.SSLContext | None) -> None:
+    """Takes one connection in each turn of the loop, so that handshakes leave time for requests. Runs for ever.
+
+    When all nodes come at once, those at the head of the queue have given up already. The loop's own server would shake
+    hands with each of them, and so never reach one that still waits.
+    """
+    loop, waiting = asyncio.get_running_loop(), asyncio.Event()
+
+    async def begin(connection: socket.socket) -> None:
+        with suppress(OSError):  # a failed handshake
+            await loop.connect_accepted_socket(protocols, connection, ssl=tls)
+
+    try:
+        while True:
+            loop.add_reader(listener, waiting.set)
+            await waiting.wait()
+            waiting.clear()
+            try:
+                for _ in range(BACKLOG):
+                    connection, ended = listener.accept()[0], select.poll()
+                    connection.setblocking(False)
+                    ended.register(connection, getattr(select, "POLLRDHUP", select.POLLHUP))
+                    if tls is None or not ended.poll(0):  # without TLS, it may have sent all and wait for the answer
+                        spawn(begin(connection), "begin a connection")
+                        break
+                    connection.close()
+            except (BlockingIOError, ConnectionError):
+                continue
+            except OSError as error:  # such as too many open files
+                log.warning("cannot accept connections, again in a second: %s", error)
+                loop.remove_reader(listener)
+                await asyncio.sleep(1.0)
+    finally:
+        loop.remove_reader(listener)
 
 
 def listen(address: str, port: int, reuse_port: bool = False) -> socket.socket:

@@ -55,7 +55,7 @@ class ServiceState(ServerState):
         self.outbox = Outbox()
         self.cohorts = Cohorts()
         self.polling: Polling | None = None
-        #: Adds up to 1 for each connection that has to end.
+        #: The part of the requests after which the client has to connect anew; it adds up to 1 for each of them.
         self.leaving_chance = self.leaving = 0.0
         #: Header lines of every answer besides the date.
         self.more: tuple[bytes, ...] = ()

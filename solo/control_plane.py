@@ -215,7 +215,7 @@ class PreparedServer(HttpsServer):
 
     @property
     def connections(self) -> Collection[Any]:
-        return self._state.connections
+        return self.state.connections
 
     def protocols(self) -> Callable[[], ServiceProtocol]:
         return self._prepared[0]

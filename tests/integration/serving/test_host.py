@@ -102,7 +102,7 @@ async def test_the_application_sees_the_verified_client_certificate(server: Http
 async def test_a_small_answer_does_not_wait_for_an_acknowledgement(server: HttpsServer, tmp_path: Path) -> None:
     async with httpx.AsyncClient(verify=client_context(tmp_path)) as client:
         await client.get(f"https://localhost:{server.port}/")
-        (connection,) = server._state.connections
+        (connection,) = server.state.connections
         assert isinstance(connection, ServiceProtocol)
         end = connection.transport.get_extra_info("socket")
         assert end.getsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY)  # without it, the answer comes 40 ms later
@@ -295,7 +295,7 @@ async def test_stop_waits_for_a_request_that_waits_for_the_next_cohort() -> None
         writer.write(request)
         await reader.readuntil(b"\r\n\r\n")
         clients.append((reader, writer))
-    *most, last = (one for one in host._state.connections if isinstance(one, ServiceProtocol))
+    *most, last = (one for one in host.state.connections if isinstance(one, ServiceProtocol))
     for one in most:
         one.data_received(request)
     await asyncio.sleep(0)

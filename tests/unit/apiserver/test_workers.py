@@ -13,38 +13,69 @@ from component_base.tasks import FIRST_DELAY, spawn
 from tests.manual_clock import ManualClock
 from tests.waiting import until
 
+OWN = os.getpid()
+
+
+class Host:
+    """Workers on so many cores. The process id of a further one is its negative index."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch, cores: int) -> None:
+        self.clock, self.used = ManualClock(), {OWN: 60.0}
+        self.started, self.settled, self.chances = list[int](), [0], list[float]()
+
+        async def run(others: workers.Others, index: int) -> None:
+            self.started.append(index)
+            others._used[-index] = self.used[-index] = 0.0
+            await self.clock.sleep(1e9)
+
+        monkeypatch.setattr(workers.Others, "_run", run)
+        monkeypatch.setattr(processes, "cpu_seconds", self.used.__getitem__)
+        monkeypatch.setattr(workers, "listening", lambda _: self.settled)
+        monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(cores))
+        self.keeping = spawn(workers.Others("x", 0, 1, cores, self.clock, self.chances.append).keep(), "keep")
+
+    async def look(self, *busy: int, part: float = 1.0, times: int = 1) -> list[int]:
+        """The started workers, after these processes have computed for this part of the time."""
+        for _ in range(times):
+            await asyncio.sleep(0)
+            for pid in busy:
+                self.used[pid] += part * workers.LOOK_SECONDS
+            self.clock.advance(workers.LOOK_SECONDS)
+            for _ in range(5):
+                await asyncio.sleep(0)
+        return [*self.started]
+
 
 async def test_reading_the_store_is_no_load(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise each worker that begins would be the reason for one more, up to the last core."""
-    clock, started, settled, used = ManualClock(), list[int](), [0], {os.getpid(): 60.0}
+    host = Host(monkeypatch, 9)
+    assert await host.look() == []  # what it computed before the first look was its own start
+    assert await host.look(OWN) == [1]
+    assert await host.look(OWN, -1, times=2) == [1]
+    host.settled.append(1)
+    assert await host.look(OWN, -1) == [1]
+    assert await host.look(OWN, -1) == [1, 2]
+    host.keeping.cancel()
 
-    async def run(self: workers.Others, index: int) -> None:
-        started.append(index)
-        self._used[-index] = used[-index] = 0.0
-        await clock.sleep(1e9)
 
-    monkeypatch.setattr(workers.Others, "_run", run)
-    monkeypatch.setattr(processes, "cpu_seconds", used.__getitem__)
-    monkeypatch.setattr(workers, "listening", lambda _: settled)
-    keeping = spawn(workers.Others("x", 0, 1, 9, clock).keep(), "keep")
+async def test_the_last_core_is_only_for_a_lasting_full_load(monkeypatch: pytest.MonkeyPatch) -> None:
+    host = Host(monkeypatch, 2)
+    for _ in range(2):
+        assert await host.look(OWN, part=0.8, times=20) == []
+        assert await host.look(OWN, times=workers.FULL_LOOKS - 1) == []
+    assert await host.look(OWN) == [1]
+    host.keeping.cancel()
 
-    async def look(*busy: int) -> list[int]:
-        for pid in busy:
-            used[pid] += workers.LOOK_SECONDS
-        clock.advance(workers.LOOK_SECONDS)
-        for _ in range(5):
-            await asyncio.sleep(0)
-        return started
 
-    own = os.getpid()
-    await asyncio.sleep(0)
-    assert await look() == []  # what it computed before the first look was its own start
-    assert await look(own) == [1]
-    assert await look(own, -1) == await look(own, -1) == [1]
-    settled.append(1)
-    assert await look(own, -1) == [1]
-    assert await look(own, -1) == [1, 2]
-    keeping.cancel()
+async def test_clients_are_sent_away_as_far_as_others_can_take_them(monkeypatch: pytest.MonkeyPatch) -> None:
+    host = Host(monkeypatch, 9)
+    await host.look(OWN, times=2)
+    assert host.chances == [0, 0]
+    await host.look(OWN)
+    await host.look(OWN, -1)
+    await host.look(OWN, part=0.1)
+    assert host.chances[2:] == [workers.SHEDDING_CHANCE, workers.LEAVING_CHANCE, workers.LEAVING_CHANCE]
+    host.keeping.cancel()
 
 
 @pytest.mark.odd_objects
@@ -58,7 +89,7 @@ async def test_a_worker_that_cannot_be_started_is_tried_again(monkeypatch: pytes
         return subprocess.Popen(["sleep", "60"])
 
     monkeypatch.setattr(workers.Others, "_start", start)
-    keeping = spawn(workers.Others("x", 0, 2, 2, clock).keep(), "keep")
+    keeping = spawn(workers.Others("x", 0, 2, 2, clock, print).keep(), "keep")
     await until(lambda: tries)
     clock.advance(FIRST_DELAY)
     await until(lambda: len(tries) == 2)

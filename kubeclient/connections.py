@@ -92,6 +92,8 @@ class Connections:
         self._all: set[HttpConnection] = set()
         self._connecting: set[asyncio.Timeout] = set()
         self._closed = False
+        #: Where connections are hard to get, a watch must not keep the last one: the next Lease needs it.
+        self.spares_one = False
 
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
@@ -107,7 +109,8 @@ class Connections:
         request = b"%b\r\n%b" % (head.encode("latin-1"), content or b"")
         while self._idle and not self._idle[-1].reusable:  # it is being closed, which takes a while with TLS
             self._idle.pop()
-        connection = self._idle.pop() if self._idle else await self._connect()
+        spared = self.spares_one and "watch=true" in target
+        connection = self._idle.pop() if len(self._idle) > spared else await self._connect()
         if self._closed:  # Meanwhile this server was left. Nothing was sent, so the request may go to the next one.
             connection.close()
             raise httpx.ConnectError(f"the connection to {self._host}:{self._port} is not needed any more")

@@ -8,6 +8,9 @@ A server that does not answer may be lost, busy, cut off from the others, or wit
 punish a busy one. So the client first opens a new connection, which the kernel of a busy host accepts at once. If the
 host does not accept it, but another server's host does, the server is lost. Otherwise the client asks the server
 whether it is ready. It changes to another server only if that one is ready and this one does not say so.
+
+When all nodes connect at once, attempts time out at every server. Clients that gave up their connections for it would
+keep the crowd as large for ever. So a server that answers after such a time-out is not left for being slow.
 """
 
 import asyncio
@@ -44,6 +47,8 @@ QUESTION_SECONDS = 4.0
 TRUST_SECONDS, UNWELL_TRUST_SECONDS = 10.0, 1.0
 #: If no server is ready, all are asked again after these pauses. Then the next doubt begins anew.
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0)
+#: A server is crowded for so long after its answer, if that came as soon after a time-out. Leases come more often.
+CROWDED_SECONDS = 25.0
 UNWELL = frozenset((500, 503, 504))
 MAX_BYTES = 64 * 1024
 
@@ -89,6 +94,9 @@ class Servers:
         #: Set after an answer 500, 503 or 504 that was not looked into yet.
         self._unwell = asyncio.Event()
         self._is_closed = False
+        #: When a connection to each server has last timed out, and until when it counts as crowded.
+        self._timed_out: dict[str, float] = {}
+        self._crowded: dict[str, float] = {}
 
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
@@ -99,9 +107,16 @@ class Servers:
             server = self._present
             request = _Request(server)
             self._silent.begin(request)
+            if server not in self._reached:
+                self._reached[server] = self._reach(server, self._connect_seconds)
+            connections = self._reached[server]
             try:
-                reply = await self._to(server).send(method, target, headers, content, patience)
-            except (httpx.ConnectError, httpx.ConnectTimeout):
+                reply = await connections.send(method, target, headers, content, patience)
+            except (httpx.ConnectError, httpx.ConnectTimeout) as error:
+                if not isinstance(error.__cause__, ConnectionRefusedError):  # a full queue also resets some
+                    self._timed_out[server] = asyncio.get_running_loop().time()
+                    if server == self._present and self._must_wait():
+                        raise
                 await self._give_up(server)
                 if not self._may_repeat(server, failed):
                     self._hurry = min(CONNECT_SECONDS, self._hurry * 2)
@@ -114,7 +129,12 @@ class Servers:
                     raise
             else:
                 self._hurry = HURRY_SECONDS
+                if server in self._timed_out and reply.status not in UNWELL:
+                    now = asyncio.get_running_loop().time()
+                    if now < self._timed_out[server] + CROWDED_SECONDS:
+                        self._crowded[server], connections.spares_one = now + CROWDED_SECONDS, True
                 if reply.status in UNWELL and server == self._present:
+                    self._crowded.pop(server, None)
                     self._unwell.set()
                     self._doubt(server)
                 return reply
@@ -141,13 +161,13 @@ class Servers:
         for connections in reached.values():
             await connections.close()
 
-    def _to(self, server: str) -> Connections:
-        if server not in self._reached:
-            self._reached[server] = self._reach(server, self._connect_seconds)
-        return self._reached[server]
+    def _must_wait(self) -> bool:
+        """Whether the present server is crowded, or the only one."""
+        is_crowded = asyncio.get_running_loop().time() < self._crowded.get(self._present, 0.0)
+        return is_crowded or self._from(self._present) == [self._present]
 
     def _connect_seconds(self) -> float:
-        return self._hurry if set(self._others()) - {self._first} else CONNECT_SECONDS
+        return CONNECT_SECONDS if self._must_wait() else self._hurry
 
     def _from(self, server: str) -> list[str]:
         """All servers, from the one after `server` on; `server` comes last."""
@@ -168,7 +188,7 @@ class Servers:
 
     def _doubt(self, server: str) -> None:
         is_asked = self._question is not None and not self._question.done()
-        if server == self._present and not is_asked and any(one != server for one in self._from(server)):
+        if server == self._present and not is_asked and not self._must_wait():
             from component_base.tasks import spawn  # only services need it, and commands start sooner
 
             self._question = spawn(self._examine(server), f"what is wrong with {server}")
@@ -184,7 +204,7 @@ class Servers:
                     return
                 await self._leave_unready(doubted)
             self._unwell.clear()
-            if self._present != doubted or not self._is_late(doubted):
+            if self._present != doubted or not self._is_late(doubted) or self._must_wait():
                 return
             await asyncio.sleep(AGAIN_SECONDS)
 
@@ -198,6 +218,8 @@ class Servers:
 
     async def _change(self, doubted: str, other: str) -> None:
         if self._present == doubted:
+            if self._must_wait():
+                return
             self._present = other
         await self._give_up(doubted)
 

@@ -241,16 +241,21 @@ async def test_requests_of_a_closed_client_are_not_repeated() -> None:
         assert not served.requests
 
 
-def test_who_has_a_choice_waits_for_a_silent_server_only_briefly() -> None:
-    asked: list[Callable[[], float]] = []
+async def test_who_has_a_choice_waits_for_a_silent_server_only_briefly() -> None:
+    asked: list[float] = []
 
     def reach(server: str, connect_seconds: Callable[[], float]) -> Connections:
-        asked.append(connect_seconds)
+        asked.append(connect_seconds())
         return Connections(server, None)
 
-    for others, seconds in (((), CONNECT_SECONDS), ((NOWHERE,), CONNECT_SECONDS), (("http://b",), HURRY_SECONDS)):
-        Servers(NOWHERE, lambda others=others: others, reach)._to(NOWHERE)  # type: ignore[misc]
-        assert asked[-1]() == seconds
+    for others, seconds in (
+        ((), CONNECT_SECONDS),
+        ((NOWHERE,), CONNECT_SECONDS),
+        (("http://127.0.0.1:2",), HURRY_SECONDS),
+    ):
+        with pytest.raises(httpx.ConnectError):
+            await ask(Servers(NOWHERE, lambda others=others: others, reach))  # type: ignore[misc]
+        assert asked[-1] == seconds
 
 
 def test_the_list_of_apiservers_is_read_leniently(tmp_path: Path) -> None:
@@ -271,4 +276,50 @@ async def test_a_request_that_still_connects_when_its_server_is_left_goes_to_the
         await servers._give_up(first)
         assert await asyncio.wait_for(asked, 5) == b"ok"
         assert not left.requests
+        await servers.close()
+
+
+@pytest.fixture
+def full(monkeypatch: pytest.MonkeyPatch) -> set[str]:
+    """The servers at which new connections time out."""
+    found, connect = set[str](), Connections._connect
+
+    async def attempt(connections: Connections) -> object:
+        if f"http://127.0.0.1:{connections._port}" in found:
+            raise httpx.ConnectTimeout("no answer")
+        return await connect(connections)
+
+    monkeypatch.setattr(Connections, "_connect", attempt)
+    return found
+
+
+@pytest.mark.parametrize("others", [(), (NOWHERE,)], ids=["one master", "two"])
+async def test_connections_to_a_crowded_server_are_kept(full: set[str], others: tuple[str, ...]) -> None:
+    async with reached(saying(OK)) as (served, url):
+        servers = among(url, *others)
+        full |= {url, *others}
+        with pytest.raises(httpx.ConnectTimeout):
+            await ask(servers)
+        full.remove(url)
+        assert await ask(servers) == b"ok"
+        full.add(url)
+        with pytest.raises(httpx.ConnectTimeout):  # it leaves the only connection to Leases
+            await servers.send("GET", "/pods?watch=true", {}, None, None)
+        assert (await ask(servers, "PUT"), served.connections) == (b"ok", 1)
+        await servers.close()
+
+
+async def test_a_crowded_server_that_falls_silent_is_left(full: set[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    async with reached(saying(OK)) as (_, first), reached(saying(OK)) as (served, second):
+        servers, loop = among(first, second), asyncio.get_running_loop()
+        full |= {first, second}
+        with pytest.raises(httpx.ConnectTimeout):
+            await ask(servers)
+        full.remove(first)
+        await servers.send("GET", "/keeps-its-connection", {}, None, None)
+        full ^= {first, second}
+        with pytest.raises(httpx.ConnectTimeout):
+            await ask(servers)
+        monkeypatch.setattr(loop, "time", lambda now=loop.time: now() + module.CROWDED_SECONDS)
+        assert (await ask(servers), served.connections) == (b"ok", 1)
         await servers.close()

@@ -124,7 +124,7 @@ class Path:
 
     def each(self, holder: Mapping[str, Any], field: str) -> Iterator[tuple[Path, Any]]:
         """The same for the list or map in a field of what is here."""
-        return self.child(field).items(holder.get(field))
+        return self.child(field).items(listed) if (listed := holder.get(field)) else iter(())
 
     def __str__(self) -> str:
         return self._text or "<nil>"

@@ -109,7 +109,7 @@ def _prepare_status_update(info: ResourceInfo, obj: Obj, old: Obj, now: str) -> 
         if sent is None:
             del obj["status"]
     else:
-        _drop_disabled(info, obj)
+        _drop_disabled(info, {"status": obj.get("status")})
         _keep_metadata(obj, old)
         for field in (old.keys() | obj.keys()) - {"metadata", "status", "apiVersion", "kind"}:
             take(obj, old, field)

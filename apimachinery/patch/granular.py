@@ -6,9 +6,11 @@ atomic. The fields of maps and structs are separate unless they are marked as at
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from operator import eq
 from typing import Any
+
+from msgspec import Struct
 
 from apimachinery.fields import quote
 from apimachinery.patch import fieldset
@@ -47,24 +49,22 @@ class KeyMissing(ValueError):
     """An item of a list lacks the keys that identify it, or the managed fields in a template are no map."""
 
 
-@dataclass(slots=True)
-class Comparison:
+class Comparison(Struct):
     """The differences between two states of an object."""
 
-    modified: Fields = field(default_factory=dict)
-    added: Fields = field(default_factory=dict)
-    removed: Fields = field(default_factory=dict)
+    modified: Fields = {}
+    added: Fields = {}
+    removed: Fields = {}
     #: The same differences by the names that the fields have in other versions.
-    elsewhere: "dict[str, Comparison]" = field(default_factory=dict)
+    elsewhere: "dict[str, Comparison]" = {}
     #: Says whether two values are equal.
-    equal: Callable[[Any, Any], bool] = field(default=eq, kw_only=True)
+    equal: Callable[[Any, Any], bool] = eq
 
     def without(self, ignored: Fields) -> "Comparison":
         if not ignored:
             return self
-        return Comparison(
-            *(fieldset.without_prefixes(one, ignored) for one in (self.modified, self.added, self.removed))
-        )
+        rest = fieldset.without_prefixes
+        return Comparison(rest(self.modified, ignored), rest(self.added, ignored), rest(self.removed, ignored))
 
 
 def is_map(value: Any, typed: Field) -> bool:
@@ -73,7 +73,7 @@ def is_map(value: Any, typed: Field) -> bool:
         return False
     if isinstance(typed.node, ObjectNode):
         return typed.granular or not typed.node.atomic
-    return isinstance(typed.node, DeducedNode | MapNode)
+    return isinstance(typed.node, (DeducedNode, MapNode))
 
 
 def is_list(value: Any, typed: Field) -> bool:
@@ -196,6 +196,8 @@ def _compare(old: Any, new: Any, typed: Field, path: Path, found: Comparison) ->
     if old is _ABSENT or new is _ABSENT:
         whole, fields = (new, found.added) if old is _ABSENT else (old, found.removed)
         fieldset.graft(fields, path, _whole(whole, typed))
+    elif type(old) in _SCALARS and type(new) in _SCALARS:
+        fieldset.insert(found.modified, path)
     elif _have_parts(is_map, old, new, typed):
         old, new = old or {}, new or {}
         for name in new | old:

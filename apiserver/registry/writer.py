@@ -410,7 +410,7 @@ class Writer:
             return await done
         value, own = await versions.encoded(info, decision.changed)
         cache = self._feed.cache(info)
-        final = cache.made(entry.key, own, entry.revision)
+        final = CacheEntry(entry.key, encoding.with_revision(own, entry.revision), entry.revision, entry.summary)
         if write.dry_run:
             return Written(final, removed=decision.remove)
         if decision.remove and old["metadata"].get("deletionTimestamp") and deletion.has_ended(old):
@@ -425,7 +425,7 @@ class Writer:
             return await self._remove(info, entry, final, write)  # a full store takes no mark, but a deletion
         if not at:
             return None
-        marked = cache.made(entry.key, own, at)
+        marked = cache.written(entry.key, own, at, entry.lease)
         if not decision.remove:
             return Written(marked)
         if (removed := await self._remove(info, marked, marked, write)) is not None:

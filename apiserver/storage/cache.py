@@ -71,12 +71,14 @@ class CacheEntry(Struct, gc=False, eq=False):
     def field(self, name: str) -> str | None:
         """The value that a field selector compares."""
         if name == "metadata.name":
-            return self.name
-        return self.namespace if name == "metadata.namespace" else self.fields.get(name)
+            return self.summary.name
+        if name == "metadata.namespace":
+            return self.summary.namespace
+        return (self.summary.fields or self.fields).get(name)
 
     def hinted(self, kind: str, name: str) -> str | None:
         """The value of a label or a field (`kind`), which is compared with the value of a hint; None if absent."""
-        return self.labels.get(name) if kind == "label" else self.field(name)
+        return self.summary.labels.get(name) if kind == "label" else self.field(name)
 
     def shared(self) -> Obj:
         """The decoded object, shared by all readers until the next `forget_decoded`: never change it."""
@@ -146,19 +148,17 @@ class Lookup:
         self._name = name
         self._keys: dict[str, set[str]] = {}
         for entry in entries:
-            self.add(entry)
+            self.move(entry.key, None, entry)
 
-    def add(self, entry: CacheEntry) -> None:
-        value = entry.hinted(self._kind, self._name)
-        if value is not None:
-            self._keys.setdefault(value, set()).add(entry.key)
-
-    def discard(self, entry: CacheEntry) -> None:
-        value = entry.hinted(self._kind, self._name)
-        if value is not None and (keys := self._keys.get(value)) is not None:
-            keys.discard(entry.key)
-            if not keys:
-                del self._keys[value]
+    def move(self, key: str, old: CacheEntry | None, new: CacheEntry | None) -> None:
+        before = None if old is None else old.hinted(self._kind, self._name)
+        value = None if new is None else new.hinted(self._kind, self._name)
+        if value != before and value is not None:
+            self._keys.setdefault(value, set()).add(key)
+        if value != before and before is not None:
+            self._keys[before].remove(key)
+            if not self._keys[before]:
+                del self._keys[before]
 
     def keys(self, value: str) -> Collection[str]:
         return self._keys.get(value, ())
@@ -290,9 +290,6 @@ class ResourceCache:
         previous: CacheEntry | None = self.entries.get(key)
         expected = self._expected.pop(key, None) if self._expected else None
         self.memo.clear()
-        if previous is not None:
-            for lookup in self._lookups.values():
-                lookup.discard(previous)
         entry: CacheEntry | None = None
         if value is not None:
             wrote_it = expected is not None and expected.revision == revision and expected.lease == lease
@@ -312,9 +309,9 @@ class ResourceCache:
             change = Change(DELETED, previous.at(revision), previous, revision, now)
         else:
             self.entries[key] = entry
-            for lookup in self._lookups.values():
-                lookup.add(entry)
             change = Change(MODIFIED if previous else ADDED, entry, previous, revision, now)
+        for lookup in self._lookups.values():
+            lookup.move(key, previous, entry)
         self.revision = revision
         self.changes.append(change)
         self._window_bytes += len(change.entry.data)

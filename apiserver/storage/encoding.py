@@ -8,6 +8,7 @@ import re
 import sys
 from collections.abc import Callable, Mapping
 from typing import Any
+from zlib import adler32
 
 import msgspec
 import orjson
@@ -51,7 +52,8 @@ def with_revision(value: bytes, revision: int) -> bytes:
 
 def equal(one: bytes, other: bytes) -> bool:
     """Whether both have the same contents. The order of members does not count, since each client has its own."""
-    if one == other or len(one) != len(other):
+    # The low half of Adler-32 is the sum of the bytes, in any order. It tells most renewed Leases apart.
+    if one == other or len(one) != len(other) or (adler32(one) - adler32(other)) & 0xFFFF:
         return one == other
     left, right = decode(one), decode(other)
     return left == right and _sorted(left) == _sorted(right)  # Python alone considers 1 equal to true

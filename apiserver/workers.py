@@ -32,14 +32,13 @@ PAUSE_SECONDS = 1.0
 LOOK_SECONDS = 5.0
 #: One more is started when they compute for this part of the time on average.
 BUSY = 0.7
-#: The last core is for the store and the other services, unless the workers are this busy for so many looks.
-FULL, FULL_LOOKS = 0.85, 6
+#: The last core is for the store and the other services, unless the workers are busy for so many looks. To wait until
+#: they are full would be too late: each connection that moves costs a handshake.
+BUSY_LOOKS = 6
 #: The last one ends when the others could do all of the work in this part of their time, for so many looks.
 QUIET, QUIET_LOOKS = 0.2, 120
 #: The part of the requests whose answer ends the connection, so that busy clients spread over new workers, too.
 LEAVING_CHANCE = 0.001
-#: The same for the first worker while it does so many times as much as the others: the most that upstream allows.
-SHEDDING_CHANCE, UNEVEN = 0.02, 1.25
 
 
 class Worker(msgspec.Struct, frozen=True):
@@ -88,7 +87,7 @@ class Others:
         self._tasks: list[asyncio.Task[None]] = []
         #: By process id, how long each worker had computed at the last look.
         self._used = {os.getpid(): 0.0}
-        self._quiet = self._full = 0
+        self._quiet = self._busy = 0
         #: Whether the newest worker served at the last look. Until then it reads the whole store, which is no load.
         self._is_settled = False
 
@@ -99,7 +98,7 @@ class Others:
                 while len(self._tasks) + 1 < self._least:
                     self._add()
                 looked = self._clock.monotonic()
-                await self._clock.sleep(LOOK_SECONDS)
+                await self._clock.sleep(LOOK_SECONDS if self._most > self._least else 3600.0)
                 self._fit(self._clock.monotonic() - looked)
         finally:
             for task in self._tasks:
@@ -113,15 +112,14 @@ class Others:
     def _fit(self, seconds: float) -> None:
         """Starts or ends a worker if those there had too much or too little to do in these seconds."""
         used = {pid: processes.cpu_seconds(pid) for pid in self._used}
-        own, *others = [(used[pid] - before) / seconds for pid, before in self._used.items()]
-        self._used, busy, count = used, own + sum(others), len(self._tasks) + 1
+        busy = sum(used[pid] - before for pid, before in self._used.items()) / seconds
+        self._used, count = used, len(self._tasks) + 1
         self._quiet = self._quiet + 1 if busy < QUIET * (count - 1) else 0
-        self._full = self._full + 1 if busy > FULL * count else 0
+        self._busy = self._busy + 1 if busy > BUSY * count else 0
         was_settled, self._is_settled = self._is_settled, count == 1 or count - 1 in listening(self._sockets)
-        is_uneven = own > max(QUIET, UNEVEN * max(others, default=own))
-        self._shed(0.0 if count == 1 else SHEDDING_CHANCE if is_uneven else LEAVING_CHANCE)
-        has_core = count + 1 != len(os.sched_getaffinity(0)) or self._full >= FULL_LOOKS
-        if was_settled and busy > BUSY * count and count < self._most and has_core:
+        self._shed(LEAVING_CHANCE if count > 1 else 0.0)
+        looks = BUSY_LOOKS if count + 1 == len(os.sched_getaffinity(0)) else 1
+        if was_settled and self._busy >= looks and count < self._most:
             self._is_settled = False
             self._add()
         elif self._quiet > QUIET_LOOKS and count > self._least:

@@ -193,7 +193,7 @@ EAGER = """
 import sys
 from apiserver import __main__, workers
 workers.LOOK_SECONDS, workers.BUSY, workers.QUIET, workers.QUIET_LOOKS = 0.2, 0.02, 0.01, 5
-workers.FULL_LOOKS = 0
+workers.BUSY_LOOKS = 1
 __main__.STOP_SECONDS = 0.1
 sys.exit(__main__.main())
 """

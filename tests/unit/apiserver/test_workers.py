@@ -58,23 +58,19 @@ async def test_reading_the_store_is_no_load(monkeypatch: pytest.MonkeyPatch) -> 
     host.keeping.cancel()
 
 
-async def test_the_last_core_is_only_for_a_lasting_full_load(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_the_last_core_is_only_for_a_lasting_load(monkeypatch: pytest.MonkeyPatch) -> None:
     host = Host(monkeypatch, 2)
     for _ in range(2):
-        assert await host.look(OWN, part=0.8, times=20) == []
-        assert await host.look(OWN, times=workers.FULL_LOOKS - 1) == []
+        assert await host.look(OWN, part=0.6, times=20) == []
+        assert await host.look(OWN, times=workers.BUSY_LOOKS - 1) == []
     assert await host.look(OWN) == [1]
     host.keeping.cancel()
 
 
-async def test_clients_are_sent_away_as_far_as_others_can_take_them(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_clients_of_the_only_worker_are_not_sent_away(monkeypatch: pytest.MonkeyPatch) -> None:
     host = Host(monkeypatch, 9)
-    await host.look(OWN, times=2)
-    assert host.chances == [0, 0]
-    await host.look(OWN)
-    await host.look(OWN, -1)
-    await host.look(OWN, part=0.1)
-    assert host.chances[2:] == [workers.SHEDDING_CHANCE, workers.LEAVING_CHANCE, workers.LEAVING_CHANCE]
+    await host.look(OWN, times=3)
+    assert host.chances == [0, 0, workers.LEAVING_CHANCE]
     host.keeping.cancel()
 
 

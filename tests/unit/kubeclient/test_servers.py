@@ -251,7 +251,7 @@ async def test_who_has_a_choice_waits_for_a_silent_server_only_briefly() -> None
     for others, seconds in (
         ((), CONNECT_SECONDS),
         ((NOWHERE,), CONNECT_SECONDS),
-        (("http://127.0.0.1:2",), HURRY_SECONDS),
+        (((NOWHERE + "1",)), HURRY_SECONDS),
     ):
         with pytest.raises(httpx.ConnectError):
             await ask(Servers(NOWHERE, lambda others=others: others, reach))  # type: ignore[misc]

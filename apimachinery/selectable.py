@@ -9,6 +9,10 @@ from typing import Any
 
 from msgspec import Struct
 
+#: With this query, a watch of Nodes gets only changes of labels, spec and addresses. Every node watches all others, so
+#: their reports would cost the square of their number. Other servers ignore it.
+NO_HEARTBEATS = {"skiff.dev/heartbeats": "false"}
+
 
 class Metadata(Struct, gc=False):
     name: str = ""

@@ -34,7 +34,9 @@ class Audience:
         for known, change in (*((one, 1) for one in after - before), *((one, -1) for one in before - after)):
             self._ranges[known] += change
             self._sizes[known.version, known.prefixlen] += change
-        self._ranges, self._sizes = +self._ranges, +self._sizes
+            if not self._ranges[known]:
+                del self._ranges[known]
+        self._sizes = +self._sizes
 
     def admits(self, source: str) -> bool:
         """Logs the first refused senders. The cost does not depend on the number of nodes."""

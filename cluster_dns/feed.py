@@ -1,5 +1,6 @@
 """Updates the zone and the audience from the watches; nothing else writes to them."""
 
+from apimachinery.selectable import NO_HEARTBEATS
 from cluster_dns.audience import Audience
 from cluster_dns.views import EndpointSlice, Node, Service
 from cluster_dns.zone import Zone
@@ -21,4 +22,4 @@ def feed(informers: Informers, zone: Zone, audience: Audience) -> None:
     namespaces.add_key_handler(lambda name: zone.set_namespace(name, namespaces.get(name) is not None))
     services.add_key_handler(lambda key: zone.set_service(key, services.get(key)))
     informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice).add_handler(on_slice)
-    informers.of("/api/v1/nodes", Node).add_handler(audience.on_node)
+    informers.of("/api/v1/nodes", Node, params=NO_HEARTBEATS).add_handler(audience.on_node)

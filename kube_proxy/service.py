@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from apimachinery import timestamps
+from apimachinery.selectable import NO_HEARTBEATS
 from component_base.clock import Clock
 from component_base.tallies import Counter, Durations, Gauge
 from component_base.tasks import wait_at_most
@@ -108,7 +109,7 @@ class ProxyService:
         """Serves one IP family, that of `network`. The services of both share `health`."""
         self._dirty = asyncio.Event()
         self._watch = ServiceWatch(informers, self._changed)
-        self._nodes = informers.of("/api/v1/nodes", Node)
+        self._nodes = informers.of("/api/v1/nodes", Node, params=NO_HEARTBEATS)
         self._service_cidrs = informers.of("/apis/networking.k8s.io/v1/servicecidrs", ServiceCIDR)
         self._kernel = kernel
         self._writer = TableWriter(kernel, network, TABLE, change_table)
@@ -163,9 +164,9 @@ class ProxyService:
         self._changed()
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
-        parts = [(one.spec, one.status, one.metadata.labels) for one in (old, new) if one is not None]
+        parts = [(n.spec.podCIDR, n.spec.podCIDRs, n.status, n.metadata.labels.get(ZONE)) for n in (old, new) if n]
         if len(parts) == 2 and parts[0] == parts[1]:
-            return  # only a heartbeat
+            return  # such as the taints of many nodes that fall silent: each would have all routes read again
         self._nodes_dirty = True
         self._watch.again_with_addresses()
         self._changed()

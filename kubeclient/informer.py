@@ -279,7 +279,7 @@ class Informer(Generic[V]):
                 # Thousands of nodes must not list everything after an apiserver's restart. But after a long silence or
                 # many attempts, a restored store may have come to this revision again, with other objects.
                 is_away = isinstance(error, httpx.TransportError) and not isinstance(error, httpx.ReadTimeout)
-                is_short = is_short and is_away and delay < MAX_DELAY
+                is_short = is_short and (is_away or getattr(error, "code", 0) == 429) and delay < MAX_DELAY
 
     async def _is_switched_off(self) -> bool:
         """Whether discovery works and does not name the kind, as after `--runtime-config=autoscaling/v2=false`.
@@ -317,7 +317,7 @@ class Informer(Generic[V]):
             present.add(key := _key(_head(raw).metadata if self.synced.is_set() else self._put(raw)))
             if self.synced.is_set() and not self._has(key, raw):
                 changed.append(raw)
-            if number % SLICE == 0 and not self._params:  # a kubelet admits each of its pods by all others
+            if number % SLICE == 0 and "fieldSelector" not in params:  # a kubelet admits each pod by all others
                 await asyncio.sleep(0)
         for raw in changed:  # in one step: readers would act on a mixture of two states
             self._put(raw)
@@ -471,11 +471,11 @@ class Informers:
         #: By collection, those that the garbage collector follows: nearly all, some of them by their metadata alone.
         self.collected: dict[str, Informer[Any]] = {}
 
-    def of(self, path: str, view: type[V], name: str = "") -> Informer[V]:
-        """All callers must pass the same view for a path. With `name`, only objects of this name are sent."""
+    def of(self, path: str, view: type[V], name: str = "", params: Mapping[str, str] | None = None) -> Informer[V]:
+        """All callers must pass the same view and query for a path. With `name`, only objects of this name are sent."""
         found = self._known.get((path, name))
         if found is None:
-            params = {"fieldSelector": f"metadata.name={name}"} if name else None
+            params = {"fieldSelector": f"metadata.name={name}"} if name else params
             found = self._known[path, name] = Informer(
                 self._client, path, view, self._clock, params, recorder=self._recorder
             )

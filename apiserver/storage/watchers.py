@@ -18,6 +18,7 @@ MAXIMUM_BACKLOG_BYTES = 64 * 1024 * 1024
 
 Render = Callable[[str, CacheEntry, bool], bytes]
 Matches = Callable[[CacheEntry], bool]
+Shown = Callable[[CacheEntry], object]
 
 
 class Sink(Protocol):
@@ -129,13 +130,19 @@ def _give_up(waiting: asyncio.Future[None]) -> None:
 
 
 class WatchGroup:
-    """All watches of one view of one resource. `after`: the revision after which they want changes."""
+    """All watches of one view of one resource. `after`: the revision after which they want changes.
 
-    def __init__(self, matches: Matches, render: Render, everything: bool = False, after: int = 0) -> None:
+    With `shown`, a modification is only sent if it changes what that returns.
+    """
+
+    def __init__(
+        self, matches: Matches, render: Render, everything: bool = False, after: int = 0, shown: Shown | None = None
+    ) -> None:
         self.watchers: set[Watcher] = set()
+        self._shown = shown
         self._matches = matches
         self._render = render
-        self._everything = everything
+        self._everything = everything and shown is None
         self._after = after
 
     def hear(self, change: Change) -> None:
@@ -159,6 +166,8 @@ class WatchGroup:
         previous = change.previous
         if previous is None or not self._matches(previous):
             return ADDED if now else "", change.entry
+        if now and self._shown is not None and self._shown(previous) == self._shown(change.entry):
+            return "", change.entry
         if now or change.type == DELETED:
             return MODIFIED if now else DELETED, change.entry
         return DELETED, previous.at(change.revision)  # it has left the view: the event has its last state there

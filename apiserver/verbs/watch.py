@@ -8,6 +8,7 @@ from functools import partial
 
 from apimachinery import errors, protobuf
 from apimachinery.resources import ResourceInfo
+from apimachinery.selectable import NO_HEARTBEATS
 from apiserver.messages import MessageAnswer, frames, lines, wants_messages
 from apiserver.openapi.whole import Growing
 from apiserver.request.exchange import COMPRESSED, Exchange
@@ -68,12 +69,13 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     at = cache.at(core.feed.revision)
     after = revision if revision and not initial and revision > at else 0
     watcher = Watcher(core.feed.beat, exchange.sink if packed is None else None)
-    view = (namespace, after, *chosen.texts, *renderer.view)
+    shown = _node_place if info.group_resource == "nodes" and NO_HEARTBEATS.items() <= exchange.query.items() else None
+    view = (namespace, after, shown, *chosen.texts, *renderer.view)
 
     def sees(entry: CacheEntry) -> bool:
         return (not namespace or entry.namespace == namespace) and (matches is None or matches(entry))
 
-    make = partial(WatchGroup, sees, renderer.event, everything=not namespace and matches is None, after=after)
+    make = partial(WatchGroup, sees, renderer.event, not namespace and matches is None, after, shown)
     hint = chosen.hint or (("field", "metadata.namespace", namespace) if namespace else None)
     group = hub.join(view, make, watcher, hint)
     stream = WatchStream(core, exchange, cache, watcher, renderer, timeout, options.bookmarks, after, packed)
@@ -85,6 +87,12 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     finally:
         core.traffic.closed(watcher)
         hub.leave(view, watcher)
+
+
+def _node_place(entry: CacheEntry) -> object:
+    """What other nodes need of a Node. Another program may have stored any status."""
+    status = (node := entry.shared()).get("status")
+    return entry.labels, node.get("spec"), status.get("addresses") if isinstance(status, dict) else status
 
 
 async def begin(exchange: Exchange, media_type: str, is_packed: bool = False) -> None:

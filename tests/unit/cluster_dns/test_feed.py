@@ -13,6 +13,7 @@ from kubeclient.informer import Informers
 from kubeclient.rest import WatchEvent
 from kubeclient.views import Namespace
 from tests.manual_clock import ManualClock
+from tests.steps import lines_run
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 NAMESPACES, SERVICES, NODES = "/api/v1/namespaces", "/api/v1/services", "/api/v1/nodes"
@@ -89,3 +90,12 @@ def test_pods_and_nodes_may_ask_as_long_as_they_are_there(world: World) -> None:
     world.put(NODES, node, "DELETED")
     assert not world.audience.admits("10.244.3.9")
     assert world.audience.admits("192.0.2.7"), "another node has this address as well"
+
+
+def test_a_node_costs_the_same_among_many(world: World) -> None:
+    def cost(number: int) -> int:
+        node = {"metadata": {"name": f"n{number}"}, "spec": {"podCIDRs": [f"10.244.{number}.0/24"]}}
+        return lines_run(lambda: world.put(NODES, node))
+
+    costs = [cost(number) for number in range(200)]
+    assert costs[-1] <= 1.2 * costs[5]

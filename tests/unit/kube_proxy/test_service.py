@@ -237,3 +237,15 @@ async def test_a_node_is_healthy_while_its_rules_are_being_changed(
         world.web(address)
         await world.service.sync()
     assert states == [False, True]
+
+
+@pytest.mark.parametrize(
+    ("spec", "is_work"),
+    [({"taints": [{"key": "a", "effect": "NoSchedule"}]}, False), ({"podCIDR": "10.244.1.0/24"}, True)],
+)
+async def test_only_the_place_of_a_node_is_work(world: World, spec: dict[str, Any], is_work: bool) -> None:
+    world.put(NODES, {"metadata": {"name": "n2"}})
+    await world.service.sync()
+    world.put(NODES, {"metadata": {"name": "n2"}, "spec": spec})
+    world.clock.advance(3600)
+    assert world.service.is_healthy is not is_work  # no change waits

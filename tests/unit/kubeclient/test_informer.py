@@ -2,12 +2,13 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Callable
 from typing import Any
+from unittest.mock import patch
 
 import httpx
 import msgspec
 import pytest
 
-from apimachinery.errors import service_unavailable
+from apimachinery.errors import StatusError, service_unavailable
 from component_base.rng import seeded
 from kubeclient.events import EventRecorder
 from kubeclient.informer import FIRST_DELAY, Informer
@@ -348,3 +349,18 @@ async def test_watches_that_end_at_once_are_not_repeated_without_a_pause(
     api.put(f"{PODS}/a", body("a"))
     clock.advance(2 * FIRST_DELAY)
     await until(lambda: len(informer) == 1)
+
+
+async def test_a_busy_server_is_not_asked_for_everything_again(api: MemoryApi, clock: ManualClock) -> None:
+    client = api.client()
+    await client.create(PODS, body("a"))
+    with (
+        patch.object(client, "watch", side_effect=StatusError(429, "TooManyRequests", "later")) as watch,
+        patch.object(client, "get_bytes", wraps=client.get_bytes) as lists,
+    ):
+        task = asyncio.ensure_future(Informer(client, PODS, Pod, clock).run())
+        await until(lambda: watch.call_count == 1)
+        clock.advance(2 * FIRST_DELAY)
+        await until(lambda: watch.call_count == 2)
+        task.cancel()
+    assert [call.args[1].get("limit") for call in lists.mock_calls] == [None, "1"]

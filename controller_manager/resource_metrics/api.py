@@ -31,6 +31,8 @@ class _Pod(msgspec.Struct, frozen=True):
 
 
 T = TypeVar("T")
+#: Up to so many are read one by one. Each autoscaler asks every 15 s, and all Nodes of a large cluster have 40 MB.
+FEW_NODES = 50
 
 
 class Source(Protocol):
@@ -106,10 +108,10 @@ class ResourceMetricsApi:
         """Asks only the kubelets of these pods."""
         path = f"/api/v1/namespaces/{namespace}/pods" if namespace else "/api/v1/pods"
         pods = await self._list(path, selection, Listed[_Pod])
-        if not pods:
-            return []
-        nodes = await self._list("/api/v1/nodes", {"resourceVersion": "0"}, Listed[NodeWithKubelet])
-        wanted = {pod.spec.nodeName for pod in pods}
+        wanted, nodes = {pod.spec.nodeName for pod in pods}, list[NodeWithKubelet]()
+        for fields in [f"metadata.name={name}" for name in wanted] if len(wanted) <= FEW_NODES else [""]:
+            query = {"resourceVersion": "0", "fieldSelector": fields}
+            nodes += await self._list("/api/v1/nodes", query, Listed[NodeWithKubelet])
         servers = {one.metadata.name: one.server for one in nodes if one.metadata.name in wanted and one.server}
         uses = await self._kubelets.uses(servers)
         found = []

@@ -208,7 +208,7 @@ class Kubelets:
         await self._connections.close()
 
     async def _renew(self, name: str, one: _Kubelet) -> None:
-        async with one.turn, self._slots:
+        async with one.turn:
             if self._clock.monotonic() < one.good_until:
                 return
             try:
@@ -226,6 +226,7 @@ class Kubelets:
                 one.good_until = self._clock.monotonic() + FRESH_SECONDS
 
     async def _ask(self, one: _Kubelet) -> Reading:
-        text = await self._connections.get(one.server, "/metrics/resource")
+        async with self._slots:
+            text = await self._connections.get(one.server, "/metrics/resource")
         one.read = self._clock.monotonic()
         return read(text, self._clock.now())

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from typing import Any
+from unittest.mock import patch
 
 import msgspec
 import pytest
@@ -25,6 +27,7 @@ from kubelet.server.stats import Sample, Usage, resource_metrics
 from serving.delegated import PathAttributes, ResourceAttributes
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
+from tests.unit.kubelet.turns import settled
 
 START = 1_800_000_000.0
 
@@ -227,3 +230,20 @@ def test_documents_for_explain_are_complete() -> None:
         # Go's clients leave empty parts out when they write what they have read.
         assert not re.search(rb"\[\]|\{\}", msgspec.json.encode(document))
     assert documents.document("/openapi/v3/apis/other/v1") is None
+
+
+async def test_all_kubelets_share_the_pause_between_their_first_readings() -> None:
+    machines = Machines(clock := ManualClock(START + 600))
+    kubelets = Kubelets(machines, clock)  # type: ignore[arg-type]
+    reading = asyncio.ensure_future(kubelets.uses({f"n{number}": f"s{number}" for number in range(100)}))
+    await settled()
+    assert len(machines.asked) == 100
+    clock.advance(2.0)
+    assert len(await reading) == 100
+
+
+async def test_only_the_nodes_of_the_pods_are_read(kubelets: Kubelets) -> None:
+    client = cluster().client()
+    with patch.object(client, "get_bytes", wraps=client.get_bytes) as asked:
+        await ResourceMetricsApi(client, kubelets).answer("GET", "/apis/metrics.k8s.io/v1beta1/pods", {}, "")
+    assert [call.args[1].get("fieldSelector") for call in asked.mock_calls[1:]] == ["metadata.name=n1"]

@@ -67,7 +67,7 @@ class Gate:
         return max(1, min(flow.most_seats, -(-size // BYTES_PER_SEAT)))
 
     async def wait(self, flow: Flow, ticket: Ticket) -> None:
-        """Returns when it is the request's turn. Raises Busy if that takes too long, and gives the ticket back."""
+        """Returns when it is the request's turn. Raises Busy if that comes too late, and gives the ticket back."""
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
 
         def start() -> None:
@@ -86,6 +86,10 @@ class Gate:
         except BaseException:
             self.leave(flow, ticket)
             raise
+        if (sink := self.present[ticket][1].sink) is not None and sink.disconnected:
+            # Otherwise a long queue would only serve clients that have given up, and stay long.
+            self.leave(flow, ticket)
+            raise self._refused(flow, "cancelled")
         seconds = self.clock.monotonic() - begun
         waited(seconds)
         flow.counts.dispatched += 1

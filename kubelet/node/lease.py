@@ -5,7 +5,7 @@ import logging
 from collections.abc import Callable
 
 from apimachinery import Obj, timestamps
-from apimachinery.errors import tolerate
+from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
 from kubeclient.failures import failures
 from kubelet.api import Api
@@ -33,7 +33,8 @@ class NodeLease:
             except failures() as error:
                 why = str(error) or type(error).__name__
                 log.warning("cannot renew the node's lease, retrying in %.1f s: %s", delay, why)
-                self._lease = None
+                if isinstance(error, StatusError) and error.code != 429:  # or a busy server gets twice the requests
+                    self._lease = None
                 await self._clock.sleep(delay)
                 delay = min(delay * 2, MAX_DELAY)
                 continue

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from dataclasses import replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -378,3 +379,17 @@ def test_the_condition_of_schemas() -> None:
     found = with_condition(marked, False, 9.0)
     assert found is not None
     assert (found["status"]["conditions"][0]["reason"], len(found["status"]["conditions"])) == ("Found", 1)
+
+
+async def test_the_turn_of_a_client_that_has_left_goes_to_the_next() -> None:
+    gate, _ = gate_and_objects()
+    there, gone = (exchange_of("/api/v1/namespaces/a/pods/p") for _ in range(2))
+    gone.sink, flow = SimpleNamespace(disconnected=True), gate.flow(there)
+    running = [gate.enter(flow, there) for _ in range(flow.level.limit or 0)]
+    waiting = asyncio.ensure_future(gate.wait(flow, gate.enter(flow, gone)))
+    await asyncio.sleep(0)
+    gate.leave(flow, running[0])
+    next_one = gate.enter(flow, there)
+    with pytest.raises(Busy):
+        await waiting
+    assert (next_one.state, flow.counts.rejected) == (Ticket.EXECUTING, {"cancelled": 1})

@@ -5,11 +5,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, patch
 
 import httpx
 import pytest
 
+from apimachinery.errors import StatusError
 from component_base.tasks import spawn
 from kubelet.agent import Agent
 from kubelet.machine import Disk, Machine, read_machine
@@ -443,3 +444,19 @@ async def test_a_runtime_that_was_away_is_told_the_range_later(tmp_path: Path, m
     for task in tasks:
         task.cancel()
     assert bench.runtime.calls.count("set_pod_cidr 10.244.1.0/24") == 2
+
+
+@pytest.mark.parametrize(
+    ("error", "reads"), [(TimeoutError(), 0), (StatusError(429, "", "busy"), 0), (StatusError(409, "", "changed"), 1)]
+)
+async def test_a_busy_server_is_not_asked_for_the_lease_again(error: Exception, reads: int) -> None:
+    api, clock = FakeApi(), ManualClock(1000.0)
+    lease = NodeLease(api, clock, "node-1", 40)
+    await lease.renew("uid")
+    with patch.object(api, "replace", side_effect=error) as put, patch.object(api, "get", wraps=api.get) as get:
+        renewing = spawn(lease.run(lambda: "uid"), "renewing")
+        await settled()
+        clock.advance(0.3)
+        await settled()
+        renewing.cancel()
+    assert (put.call_count, get.call_count) == (2, reads)

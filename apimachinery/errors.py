@@ -80,15 +80,8 @@ def qualified(name: str, group: str) -> str:
 
 
 def _details(group: str, kind: str, name: str, **more: Any) -> dict[str, Any]:
-    details: dict[str, Any] = {}
-    if name:
-        details["name"] = name
-    if group:
-        details["group"] = group
-    if kind:
-        details["kind"] = kind
-    details.update((key, value) for key, value in more.items() if value)
-    return details
+    details = {"name": name, "group": group, "kind": kind, **more}
+    return {key: value for key, value in details.items() if value}
 
 
 def bad_request(message: str) -> StatusError:

@@ -22,9 +22,7 @@ class ErrorKind(StrEnum):
     NOT_SUPPORTED = "FieldValueNotSupported"
     FORBIDDEN = "FieldValueForbidden"
     TOO_LONG = "FieldValueTooLong"
-    TOO_SHORT = "FieldValueTooShort"
     TOO_MANY = "FieldValueTooMany"
-    TOO_FEW = "FieldValueTooFew"
     INTERNAL = "InternalError"
     TYPE_INVALID = "FieldValueTypeInvalid"
 
@@ -37,15 +35,11 @@ _TITLES = {
     ErrorKind.NOT_SUPPORTED: "Unsupported value",
     ErrorKind.FORBIDDEN: "Forbidden",
     ErrorKind.TOO_LONG: "Too long",
-    ErrorKind.TOO_SHORT: "Too short",
     ErrorKind.TOO_MANY: "Too many",
-    ErrorKind.TOO_FEW: "Too few",
     ErrorKind.INTERNAL: "Internal error",
     ErrorKind.TYPE_INVALID: "Invalid value",
 }
-_WITHOUT_VALUE = frozenset(
-    {ErrorKind.REQUIRED, ErrorKind.FORBIDDEN, ErrorKind.TOO_LONG, ErrorKind.TOO_SHORT, ErrorKind.INTERNAL}
-)
+_WITHOUT_VALUE = frozenset({ErrorKind.REQUIRED, ErrorKind.FORBIDDEN, ErrorKind.TOO_LONG, ErrorKind.INTERNAL})
 ESCAPES = {
     "\a": "\\a",
     "\b": "\\b",

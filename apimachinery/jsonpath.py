@@ -6,6 +6,7 @@ For instance `.status.conditions[?(@.type=="Ready")].status`, `.spec['a.b']`, `.
 import json
 import re
 from collections.abc import Callable, Iterator
+from operator import eq, ge, gt, le, lt, ne
 from typing import Any
 
 from component_base.short_texts import cached_if_short
@@ -17,7 +18,8 @@ _SUBSCRIPT = re.compile(r"\[(-?\d+)?(?:(:)(-?\d+)?)?(?:(:)(-?\d+)?)?\]")
 _QUOTED = re.compile(r"""\[\s*(?:'((?:[^'\\]|\\.)*)'|"((?:[^"\\]|\\.)*)")\s*\]""")
 _UNION = re.compile(r"""\[((?:[^\]'"]|'[^']*'|"[^"]*")*)\]""")
 _FILTER = re.compile(r"\[\?\((.*?)\)\]", re.DOTALL)
-_OPERATOR = re.compile("==|!=|<=|>=|<|>")
+_COMPARISONS = {"==": eq, "!=": ne, "<=": le, ">=": ge, "<": lt, ">": gt}
+_OPERATOR = re.compile("|".join(_COMPARISONS))
 
 
 @cached_if_short(1024)
@@ -72,10 +74,7 @@ def _quoted(text: str) -> Step:
 
 
 def _index(index: int) -> Step:
-    def step(values: list[Any]) -> list[Any]:
-        return [value[index] for value in values if isinstance(value, list) and -len(value) <= index < len(value)]
-
-    return step
+    return lambda values: [one[index] for one in values if isinstance(one, list) and -len(one) <= index < len(one)]
 
 
 def _members(value: Any) -> list[Any]:
@@ -108,12 +107,15 @@ def _filter(condition: str) -> Step:
     if match is None or match.end() == len(condition):
         wanted = _operand(condition)
         return lambda values: [one for one in _wildcard(values) if wanted(one)]
-    operator = match[0]
+    compare = _COMPARISONS[match[0]]
     left, right = _operand(condition[: match.start()].rstrip()), _operand(condition[match.end() :].lstrip())
 
     def keeps(one: Any) -> bool:
         a, b = left(one), right(one)
-        return bool(a) and bool(b) and _compare(a[0], operator, b[0])
+        try:
+            return bool(a and b and compare(a[0], b[0]))
+        except TypeError:  # these two have no order
+            return False
 
     return lambda values: [one for one in _wildcard(values) if keeps(one)]
 
@@ -130,18 +132,6 @@ def _operand(text: str) -> Callable[[Any], list[Any]]:
         except ValueError:
             constant = text
     return lambda one: [constant]
-
-
-def _compare(a: Any, operator: str, b: Any) -> bool:
-    if operator == "==":
-        return bool(a == b)
-    if operator == "!=":
-        return bool(a != b)
-    try:
-        order = {"<": a < b, ">": a > b, "<=": a <= b, ">=": a >= b}
-    except TypeError:
-        return False
-    return bool(order[operator])
 
 
 def _run(steps: tuple[Step, ...], values: list[Any]) -> list[Any]:

@@ -121,10 +121,7 @@ def qualified_name(value: str) -> list[str]:
         optional = " with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
         return [f"a valid label key {complaint}{optional}"]
     if slash:
-        if not prefix:
-            found.append(f"prefix part {EMPTY}")
-        else:
-            found += [f"prefix part {complaint}" for complaint in _key_prefix(prefix)]
+        found += [f"prefix part {complaint}" for complaint in (_key_prefix(prefix) if prefix else [EMPTY])]
     if not name:
         found.append(f"name part {EMPTY}")
     found += [f"name part {complaint}" for complaint in _key_name(name)]

@@ -123,7 +123,8 @@ class _Parser:
     """Recursive descent over the tokens of a label selector."""
 
     def __init__(self, text: str) -> None:
-        self._tokens = _tokens(text)
+        #: The last one is empty and marks the end.
+        self._tokens: list[str] = _TOKEN.findall(text)
         self._position = 0
 
     def _peek(self) -> str:
@@ -195,20 +196,6 @@ class _Parser:
                 return found
             if token != ",":
                 raise ValueError(f"found '{token}', expected: ',' or ')'")
-
-
-def _tokens(text: str) -> list[str]:
-    """The tokens of a label selector; the last one is empty and marks the end."""
-    tokens: list[str] = []
-    position = 0
-    while True:
-        match = _TOKEN.match(text, position)
-        if match is None:
-            return [*tokens, ""]
-        position = match.end()
-        tokens.append(match.group(1))
-        if not match.group(1):
-            return tokens
 
 
 def parse_labels(text: str) -> Selector:

@@ -107,11 +107,9 @@ def bytes_value(token: Token) -> bytes:
 
 def _body(text: str) -> tuple[str, str]:
     text = text.replace("\r\n", "\n").replace("\r", "\n")
-    prefix = re.match("[bBrR]*", text)
-    assert prefix is not None
-    quoted = text[prefix.end() :]
+    quoted = text.lstrip("bBrR")
     size = 3 if quoted[:3] in {'"""', "'''"} and len(quoted) >= 6 else 1
-    return prefix[0].lower(), quoted[size:-size]
+    return text.removesuffix(quoted).lower(), quoted[size:-size]
 
 
 def _char(match: re.Match[str]) -> str:
@@ -129,10 +127,6 @@ def _char(match: re.Match[str]) -> str:
 
 
 def _byte(match: re.Match[str]) -> bytes:
-    if match["octal"]:
-        return bytes([int(match["octal"], 8)])
-    if match["byte"]:
-        return bytes([int(match["byte"], 16)])
-    if match["plain"]:
-        return _char(match).encode()
-    raise ValueError("unable to unescape string")
+    if match["short"] or match["long"]:
+        raise ValueError("unable to unescape string")
+    return bytes([ord(_char(match))])

@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 
 from apimachinery.decode import Kinded
-from apimachinery.errors import StatusError, bad_request
+from apimachinery.errors import bad_request, unsupported_media_type
 from apimachinery.fields import to_json
 from apimachinery.patch.json_patch import PatchError
 from apimachinery.patch.merge_patch import no_object
@@ -59,11 +59,8 @@ def apply(doc: dict[str, Any], patch: dict[str, Any], info: Kinded) -> dict[str,
     node = type_of(info.group, info.version, info.kind)
     if node is None:
         # Custom resources have no merge keys; clients then use a merge patch.
-        message = (
-            "the body of the request was in an unknown format - accepted media types include: "
-            "application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml"
-        )
-        raise StatusError(415, "UnsupportedMediaType", message)
+        supported = "application/json-patch+json", "application/merge-patch+json", "application/apply-patch+yaml"
+        raise unsupported_media_type(supported)
     named = {key.partition("/")[2] if key.startswith("$") else key for key in patch}
     original = {key: orjson.loads(orjson.dumps(value)) if key in named else value for key, value in doc.items()}
     try:
@@ -247,9 +244,7 @@ def _merge_list(original: list[Any], patch: list[Any], field: Field, deletes: bo
         raise bad_request(f"cannot merge lists without merge key for {field.name}")
     original, patch = _obey_elements(original, patch, field.merge_key)
     merged = list(original)
-    places: dict[Any, int] = {}
-    for index, one in enumerate(merged):
-        places.setdefault(_hashable(one.get(field.merge_key)), index)
+    places = _positions(one.get(field.merge_key) for one in merged)
     for item in patch:
         place = places.setdefault(_hashable(_key_of(item, field.merge_key)), len(merged))
         if place == len(merged):

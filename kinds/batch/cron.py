@@ -113,17 +113,11 @@ def parse(text: str) -> Schedule:
 
 
 def _field(text: str, low: int, high: int, names: dict[str, int]) -> _Field:
-    values: set[int] = set()
-    star = False
-    for part in text.split(","):
-        if part:
-            found, any_value = _range(part, low, high, names)
-            values |= found
-            star = star or any_value
-    return _Field(frozenset(values), star)
+    parts = [_range(part, low, high, names) for part in text.split(",") if part]
+    return _Field(frozenset(value for part in parts for value in part.values), any(part.star for part in parts))
 
 
-def _range(text: str, low: int, high: int, names: dict[str, int]) -> tuple[set[int], bool]:
+def _range(text: str, low: int, high: int, names: dict[str, int]) -> _Field:
     """The values of `A`, `A-B` or `*`, with steps of `/N`, and whether it allows every value."""
     span, slash, step = text.partition("/")
     first, dash, last = span.partition("-")
@@ -132,7 +126,7 @@ def _range(text: str, low: int, high: int, names: dict[str, int]) -> tuple[set[i
     end = _number(last, names) if dash and not star else high if star or slash else start
     if not low <= start <= end <= high or not width:
         raise ValueError(f"must be a range within {low}-{high}: {text}")
-    return set(range(start, end + 1, width)), star and width == 1
+    return _Field(frozenset(range(start, end + 1, width)), star and width == 1)
 
 
 def _number(text: str, names: dict[str, int]) -> int:

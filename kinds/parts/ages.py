@@ -13,10 +13,8 @@ def human(seconds: float) -> str:
     whole = int(seconds)
     if whole < -1:
         return "<invalid>"
-    if seconds < 0 and whole < 0:
-        return "0s"
     if whole < 2 * _MINUTE:
-        return f"{whole}s"
+        return f"{max(whole, 0)}s"
     minutes, hours = whole // _MINUTE, whole // _HOUR
     days, years = hours // 24, hours // 24 // 365
     if minutes < 10:

@@ -43,13 +43,8 @@ def mirror_first(holder: Obj, single: str, several: str, key: str = "") -> None:
 
 def repeats(items: Iterable[Hashable]) -> set[int]:
     """The places of the items that are in the list before, too."""
-    seen: set[Hashable] = set()
-    found = set()
-    for index, item in enumerate(items):
-        if item in seen:
-            found.add(index)
-        seen.add(item)
-    return found
+    first: dict[Hashable, int] = {}
+    return {index for index, item in enumerate(items) if first.setdefault(item, index) != index}
 
 
 def differences(old: Any, new: Any) -> str:

@@ -3,6 +3,7 @@
 import math
 import re
 from collections.abc import Mapping
+from itertools import count
 from typing import Any
 
 from apimachinery.cel.errors import CelError
@@ -11,33 +12,25 @@ from apimachinery.cel.types import Type
 from apimachinery.cel.values import UInt, type_name
 from apimachinery.fields import quote
 
-_CLAUSE = re.compile(r"(?:\.(\d*))?(.)?", re.DOTALL)
+_CLAUSE = re.compile(r"%(?:\.(\d*))?(.)?", re.DOTALL)
 _MOST_DIGITS = 1000
 _WRONG = "error during formatting: "
 
 
 def formatted(text: str, args: list[Any]) -> str:
     """Raises CelError for an invalid clause or one that does not fit its argument."""
-    parts: list[str] = []
-    offset, index = 0, 0
-    while True:
-        at = text.find("%", offset)
-        if at < 0:
-            return "".join([*parts, text[offset:]])
-        parts.append(text[offset:at])
-        if text.startswith("%%", at):
-            parts.append("%")
-            offset = at + 2
-            continue
-        if at + 1 >= len(text):
+    indexes = count()
+
+    def fill(clause: re.Match[str]) -> str:
+        if clause[0] == "%%":
+            return "%"
+        if clause[0] == "%":
             raise CelError("unexpected end of string")
-        if index >= len(args):
+        if (index := next(indexes)) >= len(args):
             raise CelError(f"index {index} out of range")
-        match = _CLAUSE.match(text, at + 1)
-        assert match is not None
-        parts.append(_clause(match[2] or "", match[1], args[index]))
-        index += 1
-        offset = match.end()
+        return _clause(clause[2] or "", clause[1], args[index])
+
+    return _CLAUSE.sub(fill, text)
 
 
 def _clause(verb: str, digits: str | None, value: Any) -> str:
@@ -54,9 +47,7 @@ def _clause(verb: str, digits: str | None, value: Any) -> str:
             raise _refuse("decimal" if verb == "d" else "octal", "integers", value)
         return format(int(value), verb)
     if verb == "b":
-        if isinstance(value, bool):
-            return "1" if value else "0"
-        if not _is_whole(value):
+        if not isinstance(value, int):
             raise CelError(f"{_WRONG}only integers and bools can be formatted as binary, was given {type_name(value)}")
         return format(int(value), "b")
     if verb in {"x", "X"}:
@@ -122,7 +113,7 @@ def _string(value: Any) -> str:
     if isinstance(value, str | bytes | bool | int | float | Timestamp | Duration):
         return text_of(value)
     wanted = "strings, bools, bytes, ints, doubles, maps, lists, types, durations, and timestamps"
-    raise CelError(f"{_WRONG}string clause can only be used on {wanted}, was given {type_name(value)}")
+    raise _refuse("string", wanted, value)
 
 
 def _quoted(value: Any) -> str:

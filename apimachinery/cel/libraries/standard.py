@@ -1,6 +1,7 @@
 """CEL's own functions and operators over numbers, text, lists and maps."""
 
 import math
+import operator
 from collections.abc import Callable
 from typing import Any
 
@@ -73,27 +74,19 @@ def _arithmetic() -> None:
             return math.nan
         return math.copysign(math.inf, one) * math.copysign(1.0, other)
 
-    whole: dict[str, tuple[str, Callable[[int, int], int]]] = {
-        "_+_": ("add", lambda one, other: one + other),
-        "_-_": ("subtract", lambda one, other: one - other),
-        "_*_": ("multiply", lambda one, other: one * other),
-        "_/_": ("divide", divide),
-        "_%_": ("modulo", modulo),
+    shared: dict[str, tuple[str, Callable[[Any, Any], Any]]] = {
+        "_+_": ("add", operator.add),
+        "_-_": ("subtract", operator.sub),
+        "_*_": ("multiply", operator.mul),
     }
-    for sign, (name, run) in whole.items():
+    for sign, (name, run) in (shared | {"_/_": ("divide", divide), "_%_": ("modulo", modulo)}).items():
         STANDARD.function(f"{sign}(int, int) -> int", f"{name}_int64")(
             lambda one, other, run=run: to_int(run(one, other))
         )
         STANDARD.function(f"{sign}(uint, uint) -> uint", f"{name}_uint64")(
             lambda one, other, run=run: to_uint(run(int(one), int(other)))
         )
-    floats: dict[str, tuple[str, Callable[[float, float], float]]] = {
-        "_+_": ("add", lambda one, other: one + other),
-        "_-_": ("subtract", lambda one, other: one - other),
-        "_*_": ("multiply", lambda one, other: one * other),
-        "_/_": ("divide", divide_floats),
-    }
-    for sign, (name, calculate) in floats.items():
+    for sign, (name, calculate) in (shared | {"_/_": ("divide", divide_floats)}).items():
         STANDARD.function(f"{sign}(double, double) -> double", f"{name}_double")(calculate)
     STANDARD.function("-_(int) -> int", "negate_int64")(lambda value: to_int(-value))
     STANDARD.function("-_(double) -> double", "negate_double")(lambda value: -value)

@@ -17,7 +17,7 @@ from kinds.custom.rules.declared import Declared
 
 UNBOUNDED = (1 << 64) - 1
 _SCALARS = frozenset({CelKind.BOOL, CelKind.DOUBLE, CelKind.DURATION, CelKind.INT, CelKind.TIMESTAMP, CelKind.UINT})
-_REGEX, _TRAVERSAL = 0.25, 0.1
+_TRAVERSAL = 0.1
 
 
 def plus(*parts: int) -> int:

@@ -3,7 +3,7 @@
 import contextlib
 import ipaddress
 import os
-import socket
+import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -44,10 +44,7 @@ def sockets(protocol: str, proc: Path = Path("/proc")) -> Iterator[tuple[str, in
 def _address(text: str) -> str:
     """The kernel prints each 32-bit word in the machine's byte order."""
     words = [int(text[start : start + 8], 16) for start in range(0, len(text), 8)]
-    packed = b"".join(socket.htonl(word).to_bytes(4) if _IS_BIG else word.to_bytes(4, "little") for word in words)
+    packed = b"".join(word.to_bytes(4, sys.byteorder) for word in words)
     found = ipaddress.ip_address(packed)
     mapped = found.ipv4_mapped if isinstance(found, ipaddress.IPv6Address) else None
     return str(mapped or found)
-
-
-_IS_BIG = socket.htonl(1) == 1

@@ -14,20 +14,24 @@ _CLONE, _EMPTY_PATH, _MOVE_EMPTY_PATH, _IDMAP, _HERE = 1, 0x1000, 4, 0x100000, -
 _libc = ctypes.CDLL(None, use_errno=True)
 
 
+def check_call(result: int, what: str) -> None:
+    """Raises OSError with the C library's last error unless the result of its function is 0."""
+    if result != 0:
+        number = ctypes.get_errno()
+        raise OSError(number, f"{what}: {os.strerror(number)}")
+
+
 def mount(source: str, target: str, kind: str, flags: int = 0, data: str = "") -> None:
     """Raises OSError that names both paths."""
     given = source.encode(), target.encode(), kind.encode(), ctypes.c_ulong(flags), data.encode() or None
-    if _libc.mount(*given) != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"mount {source} on {target}: {os.strerror(number)}")
+    check_call(_libc.mount(*given), f"mount {source} on {target}")
 
 
 def unmount(target: str) -> None:
     """Detaches a mount. Does nothing if the path is not a mount point or does not exist."""
-    if _libc.umount2(target.encode(), MNT_DETACH) != 0:
-        number = ctypes.get_errno()
-        if number not in (errno.EINVAL, errno.ENOENT):
-            raise OSError(number, f"umount {target}: {os.strerror(number)}")
+    result = _libc.umount2(target.encode(), MNT_DETACH)
+    if ctypes.get_errno() not in (errno.EINVAL, errno.ENOENT):
+        check_call(result, f"umount {target}")
 
 
 def bind_for_users(source: str, target: str, namespace: str) -> None:
@@ -36,13 +40,10 @@ def bind_for_users(source: str, target: str, namespace: str) -> None:
     users = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     try:
         wanted = struct.pack("4Q", _IDMAP, 0, 0, users)
-        if (
-            tree < 0
-            or _libc.syscall(_MOUNT_SETATTR, tree, b"", _EMPTY_PATH, wanted, len(wanted))
-            or _libc.syscall(_MOVE_MOUNT, tree, b"", _HERE, target.encode(), _MOVE_EMPTY_PATH)
-        ):
-            number = ctypes.get_errno()
-            raise OSError(number, f"bind {source} on {target} for other users: {os.strerror(number)}")
+        what = f"bind {source} on {target} for other users"
+        check_call(tree < 0, what)
+        check_call(_libc.syscall(_MOUNT_SETATTR, tree, b"", _EMPTY_PATH, wanted, len(wanted)), what)
+        check_call(_libc.syscall(_MOVE_MOUNT, tree, b"", _HERE, target.encode(), _MOVE_EMPTY_PATH), what)
     finally:
         os.close(users)
         if tree >= 0:

@@ -64,7 +64,7 @@ class CertificateAuthority:
         clock = clock or SystemClock()
         key = ec.generate_private_key(ec.SECP256R1())
         name = subject_name(common_name)
-        builder = _validity(x509.CertificateBuilder(), days, clock)
+        builder = _validity(days, clock)
         builder = builder.subject_name(name).issuer_name(name).public_key(key.public_key())
         builder = builder.add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
         builder = builder.add_extension(_key_usage({"digital_signature", "key_cert_sign", "crl_sign"}), critical=True)
@@ -120,7 +120,7 @@ class CertificateAuthority:
         """Issues a certificate for a given public key, as PEM; it never outlives the authority. Without `purposes` or
         `key_usages`, it is good for all.
         """
-        builder = _validity(x509.CertificateBuilder(), days, self._clock, self.certificate.not_valid_after_utc)
+        builder = _validity(days, self._clock, self.certificate.not_valid_after_utc)
         builder = builder.subject_name(subject).issuer_name(self.certificate.subject).public_key(public_key)
         builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         if key_usages:
@@ -146,15 +146,13 @@ def place_names(dns: Iterable[str], ips: Iterable[str]) -> list[x509.GeneralName
     return [*map(x509.DNSName, dict.fromkeys(dns)), *addresses]
 
 
-def _validity(
-    builder: x509.CertificateBuilder, days: float, clock: Clock, limit: datetime.datetime | None = None
-) -> x509.CertificateBuilder:
+def _validity(days: float, clock: Clock, limit: datetime.datetime | None = None) -> x509.CertificateBuilder:
     now = datetime.datetime.fromtimestamp(clock.now(), datetime.UTC).replace(microsecond=0)
     end = now + datetime.timedelta(days=days)
     if limit is not None:
         end = min(end, limit)
-    builder = builder.not_valid_before(now - max(BACKDATE, datetime.timedelta(days // 365))).not_valid_after(end)
-    return builder.serial_number(x509.random_serial_number())
+    builder = x509.CertificateBuilder().not_valid_before(now - max(BACKDATE, datetime.timedelta(days // 365)))
+    return builder.not_valid_after(end).serial_number(x509.random_serial_number())
 
 
 _KEY_USAGES = (

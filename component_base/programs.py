@@ -37,9 +37,15 @@ async def run_program(
 
     Raises TimeoutError after `seconds`. Then, and after a cancellation, the program has been killed.
     """
-    files = _Files()
-    try:
-        process = files.start(command, data, environment)
+    # Files in memory: unlike pipes they never fill up, and nobody can keep them open.
+    with (
+        os.fdopen(memory_file(), "wb") as given,
+        os.fdopen(memory_file(), "rb") as output,
+        os.fdopen(memory_file(), "rb") as errors,
+    ):
+        given.write(data)
+        given.seek(0)
+        process = subprocess.Popen(command, stdin=given, stdout=output, stderr=errors, env=environment)  # noqa: ASYNC220
         try:
             async with asyncio.timeout(seconds):
                 await wait_for_foreign(process.pid)
@@ -50,29 +56,4 @@ async def run_program(
         finally:
             code = process.poll()
         assert code is not None, "it has ended"
-        return Ended(code, files.read(files.output), files.read(files.errors))
-    finally:
-        files.close()
-
-
-class _Files:
-    """A program's standard streams, in memory: unlike pipes they never fill up, and nobody can keep them open."""
-
-    def __init__(self) -> None:
-        self.input, self.output, self.errors = (memory_file() for _ in range(3))
-
-    def start(
-        self, command: Sequence[str], data: bytes, environment: Mapping[str, str] | None
-    ) -> subprocess.Popen[bytes]:
-        with open(self.input, "wb", closefd=False) as file:
-            file.write(data)
-        os.lseek(self.input, 0, os.SEEK_SET)
-        return subprocess.Popen(command, stdin=self.input, stdout=self.output, stderr=self.errors, env=environment)
-
-    @staticmethod
-    def read(descriptor: int) -> bytes:
-        return os.pread(descriptor, MAX_OUTPUT, 0)
-
-    def close(self) -> None:
-        for descriptor in (self.input, self.output, self.errors):
-            os.close(descriptor)
+        return Ended(code, os.pread(output.fileno(), MAX_OUTPUT, 0), os.pread(errors.fileno(), MAX_OUTPUT, 0))

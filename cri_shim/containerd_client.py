@@ -85,10 +85,6 @@ class Containerd:
         request = pb.Filters(filters=filters)
         return (await self.call(CONTAINERS, "List", request, pb.ListContainersResponse)).containers
 
-    async def container(self, container_id: str) -> pb.Container:
-        request = pb.ObjectId(id=container_id)
-        return (await self.call(CONTAINERS, "Get", request, pb.GetContainerResponse)).container
-
     async def create_container(
         self,
         container_id: str,
@@ -123,7 +119,8 @@ class Containerd:
 
     async def spec(self, container_id: str) -> dict[str, Any]:
         """The container's present OCI spec."""
-        return json.loads((await self.container(container_id)).spec.value)
+        answer = await self.call(CONTAINERS, "Get", pb.ObjectId(id=container_id), pb.GetContainerResponse)
+        return json.loads(answer.container.spec.value)
 
     async def delete_container(self, container_id: str) -> None:
         await ignore_missing(self.call(CONTAINERS, "Delete", pb.ObjectId(id=container_id), Empty))

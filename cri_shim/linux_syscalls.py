@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TypeVar
 
 from component_base.linux import process_descriptor
-from component_base.mounting import MS_BIND, mount, unmount
+from component_base.mounting import MS_BIND, check_call, mount, unmount
 
 CLONE_NEWNET = 0x40000000
 #: By their names in /proc/PID/ns.
@@ -27,12 +27,6 @@ SIOCGIFFLAGS, SIOCSIFFLAGS, IFF_UP = 0x8913, 0x8914, 1
 
 _libc = ctypes.CDLL(None, use_errno=True)
 T = TypeVar("T")
-
-
-def _check(result: int, what: str) -> None:
-    if result != 0:
-        number = ctypes.get_errno()
-        raise OSError(number, f"{what}: {os.strerror(number)}")
 
 
 async def in_fresh_thread(work: Callable[[], T]) -> T:
@@ -73,19 +67,18 @@ async def create_namespaces(
                 mount(f"/proc/{other.pid}/ns/user", paths["user"], "none", MS_BIND)
                 found = process_descriptor(other.pid)
                 try:
-                    _check(_libc.setns(found, kinds & ~NAMESPACES["user"]), what)
+                    check_call(_libc.setns(found, kinds & ~NAMESPACES["user"]), what)
                 finally:
                     os.close(found)
         else:
-            _check(_libc.unshare(kinds), what)
+            check_call(_libc.unshare(kinds), what)
         if "net" in paths:
             _bring_loopback_up()
         if hostname:
             text = hostname.encode()
-            _check(_libc.sethostname(text, ctypes.c_size_t(len(text))), f"set the host name {hostname}")
+            check_call(_libc.sethostname(text, ctypes.c_size_t(len(text))), f"set the host name {hostname}")
         for name, value in (settings or {}).items():
-            with open(f"/proc/sys/{name}", "w", encoding="utf-8") as file:
-                file.write(value)
+            Path(f"/proc/sys/{name}").write_text(value, "utf-8")
         for kind, path in paths.items():
             if kind != "user":
                 mount(f"/proc/self/task/{threading.get_native_id()}/ns/{kind}", path, "none", MS_BIND)
@@ -132,11 +125,8 @@ async def in_netns(path: str, work: Callable[[], T]) -> T:
     """Runs `work` in a thread in the network namespace that is pinned at `path`."""
 
     def enter() -> T:
-        namespace = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
-            _check(_libc.setns(namespace, CLONE_NEWNET), f"enter the network namespace {path}")
-        finally:
-            os.close(namespace)
+        with open(path, "rb", buffering=0) as namespace:
+            check_call(_libc.setns(namespace.fileno(), CLONE_NEWNET), f"enter the network namespace {path}")
         return work()
 
     return await in_fresh_thread(enter)

@@ -38,9 +38,6 @@ class ShimSettings:
     #: Programs that run containers instead of runc, by the handlers that RuntimeClasses name.
     runtimes: Mapping[str, str] = field(default_factory=dict)
 
-    def knows(self, handler: str) -> bool:
-        return handler in ("", "runc") or handler in self.runtimes
-
     def sandbox_root(self, sandbox_id: str) -> str:
         """The folder for files that survive a reboot: hosts, resolv.conf, hostname."""
         return os.path.join(self.root, "sandboxes", sandbox_id)

@@ -65,12 +65,9 @@ class ContainerdCommands:
             await asyncio.shield(self._cleanup(streams))
 
     async def _feed_stdin(self, streams: ExecStreams, source: Callable[[], Awaitable[bytes]]) -> None:
-        writer = FifoWriter(streams.stdin)
-        try:
+        with contextlib.closing(FifoWriter(streams.stdin)) as writer:
             while data := await source():
                 await writer.write(data)
-        finally:
-            writer.close()
         with contextlib.suppress(RpcError):
             await self._containerd.close_stdin(streams.container_id, streams.exec_id)
 

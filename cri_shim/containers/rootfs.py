@@ -9,6 +9,7 @@ import posixpath
 import shutil
 import stat
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import PurePosixPath
 
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -38,7 +39,7 @@ def read_file(layers: Sequence[str], path: str) -> str | None:
 
 def resolve(layers: Sequence[str], path: str) -> str | None:
     """The path without links, which are followed only within the root; None if it does not exist."""
-    parts = [part for part in path.split("/") if part]
+    parts = path.split("/")
     resolved = ""
     links = 0
     while parts:
@@ -57,7 +58,7 @@ def resolve(layers: Sequence[str], path: str) -> str | None:
                 return None
             target = os.readlink(found)
             resolved = "" if target.startswith("/") else resolved
-            parts = [piece for piece in target.split("/") if piece] + parts
+            parts = target.split("/") + parts
             continue
         resolved = f"{resolved}/{part}"
     return resolved or "/"
@@ -117,18 +118,13 @@ def _locate(layers: Sequence[str], path: str) -> str | None:
 
 def _hidden_below(layer: str, path: str) -> bool:
     for parent in _parents(path):
-        try:
-            info = os.lstat(layer + parent)
-            if not stat.S_ISDIR(info.st_mode):
+        with suppress(OSError):
+            if not stat.S_ISDIR(os.lstat(layer + parent).st_mode):
                 return True
             for name in ("trusted.overlay.opaque", "user.overlay.opaque"):
-                try:
+                with suppress(OSError):
                     if os.getxattr(layer + parent, name, follow_symlinks=False) == b"y":
                         return True
-                except OSError:
-                    continue
-        except OSError:
-            pass
     return False
 
 

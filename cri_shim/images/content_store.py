@@ -8,6 +8,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
+from itertools import accumulate
 from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
@@ -33,10 +34,7 @@ GC_CONTENT = "containerd.io/gc.ref.content"
 
 def chain_ids(diff_ids: Sequence[str]) -> list[str]:
     """The snapshot names of the layers, each of which includes the layers below it."""
-    chain: list[str] = []
-    for diff_id in diff_ids:
-        chain.append(diff_id if not chain else digest_of(f"{chain[-1]} {diff_id}".encode()))
-    return chain
+    return list(accumulate(diff_ids, lambda below, diff_id: digest_of(f"{below} {diff_id}".encode())))
 
 
 class ContentStore:

@@ -93,14 +93,8 @@ class Builder:
             self._buildah("tag", self._buildah("pull", "--quiet", "oci:layout", folder=made), base)
         (made / "registries.conf").write_text(registries_conf(self.mirrors))
         # On the host's network: a bridge with rules of its own would stay on the node.
-        always = (
-            "--layers",
-            "--force-rm",
-            "--format=docker",
-            "--network=host",
-            f"--registries-conf={made}/registries.conf",
-        )
-        self._buildah("build", *always, f"--tag={name}", *flags)
+        always = ("--layers", "--force-rm", "--format=docker", "--network=host")
+        self._buildah("build", *always, f"--registries-conf={made}/registries.conf", f"--tag={name}", *flags)
         self._buildah("push", "--quiet", name, f"docker-archive:{made}/image.tar:{name}")
 
     def _buildah(self, command: str, *arguments: str, folder: Path | None = None) -> str:

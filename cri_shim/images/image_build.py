@@ -6,6 +6,7 @@ import json
 import tarfile
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate
 from typing import Any
 
 MANIFEST_TYPE = "application/vnd.oci.image.manifest.v1+json"
@@ -41,38 +42,32 @@ def encode_json(value: Any) -> bytes:
     return json.dumps(value, separators=(",", ":"), sort_keys=True).encode()
 
 
+def _add(archive: tarfile.TarFile, name: str, kind: bytes, mode: int, content: bytes = b"", link: str = "") -> None:
+    member = tarfile.TarInfo(name)
+    member.type, member.mode, member.size, member.linkname = kind, mode, len(content), link
+    archive.addfile(member, io.BytesIO(content))
+
+
 def layer_tar(entries: Sequence[FileEntry]) -> bytes:
     buffer = io.BytesIO()
     with tarfile.open(fileobj=buffer, mode="w", format=tarfile.GNU_FORMAT) as archive:
         known: set[str] = set()
         for entry in sorted(entries, key=lambda each: each.path):
             name = entry.path.strip("/")
-            parents = name.split("/")[:-1]
-            for depth in range(len(parents)):
-                folder = "/".join(parents[: depth + 1])
+            for folder in accumulate(name.split("/")[:-1], "{}/{}".format):
                 if folder not in known:
                     known.add(folder)
-                    archive.addfile(_member(folder, tarfile.DIRTYPE, 0o755))
+                    _add(archive, folder, tarfile.DIRTYPE, 0o755)
             if name in known:
                 continue
             known.add(name)
             if entry.link:
-                member = _member(name, tarfile.SYMTYPE, 0o777)
-                member.linkname = entry.link
-                archive.addfile(member)
+                _add(archive, name, tarfile.SYMTYPE, 0o777, link=entry.link)
             elif entry.content is None:
-                archive.addfile(_member(name, tarfile.DIRTYPE, entry.mode if entry.mode != 0o644 else 0o755))
+                _add(archive, name, tarfile.DIRTYPE, entry.mode if entry.mode != 0o644 else 0o755)
             else:
-                member = _member(name, tarfile.REGTYPE, entry.mode)
-                member.size = len(entry.content)
-                archive.addfile(member, io.BytesIO(entry.content))
+                _add(archive, name, tarfile.REGTYPE, entry.mode, entry.content)
     return buffer.getvalue()
-
-
-def _member(name: str, kind: bytes, mode: int) -> tarfile.TarInfo:
-    member = tarfile.TarInfo(name)
-    member.type, member.mode, member.mtime = kind, mode, 0
-    return member
 
 
 def build_image(

@@ -56,25 +56,12 @@ class ImageInfo:
         return str(name) in self.tags and not any(known.startswith(f"{name.name}@") for known in self.digests)
 
 
-async def pick_manifest(
-    content: ContentStore, media_type: str, digest: str, architecture: str
-) -> tuple[str, dict[str, Any]]:
-    """The manifest for this machine's architecture; the target may be an index of several."""
-    document = await content.read_json(digest)
-    if media_type in INDEX_TYPES or "manifests" in document:
-        chosen = choose_platform(document, architecture)
-        return chosen["digest"], await content.read_json(chosen["digest"])
-    return digest, document
-
-
 def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str, Any]:
     """The first linux entry for the architecture; of several variants the one without a name, or the lowest."""
     candidates = []
     for entry in index.get("manifests", []):
         platform = entry.get("platform") or {}
-        if not platform:
-            candidates.append(("", entry))
-        elif platform.get("os") == "linux" and platform.get("architecture") == architecture:
+        if not platform or (platform.get("os") == "linux" and platform.get("architecture") == architecture):
             candidates.append((platform.get("variant", ""), entry))
     if not candidates:
         raise ValueError(f"the image has no variant for linux/{architecture}")
@@ -140,19 +127,24 @@ class ImageCatalog:
         """The entry of its manifest in the index of an OCI layout."""
         for named in await self._content.names():
             if named.name in info.names:
-                target = named.target
-                digest, manifest = await pick_manifest(
-                    self._content, target.media_type, target.digest, self._architecture
-                )
+                digest, manifest = await self._manifest(named.target.media_type, named.target.digest)
                 size = await self._content.size(digest)
                 return {"mediaType": manifest.get("mediaType") or MANIFEST_TYPES[1], "digest": digest, "size": size}
         raise ValueError(f"the image {info.id} is gone")
+
+    async def _manifest(self, media_type: str, digest: str) -> tuple[str, dict[str, Any]]:
+        """The manifest for this machine's architecture; the target may be an index of several."""
+        document = await self._content.read_json(digest)
+        if media_type in INDEX_TYPES or "manifests" in document:
+            chosen = choose_platform(document, self._architecture)
+            return chosen["digest"], await self._content.read_json(chosen["digest"])
+        return digest, document
 
     async def _resolve(self, media_type: str, digest: str) -> tuple[str, Mapping[str, Any], str, int]:
         known = self._resolved.get(digest)
         if known is not None:
             return known
-        manifest_digest, manifest = await pick_manifest(self._content, media_type, digest, self._architecture)
+        manifest_digest, manifest = await self._manifest(media_type, digest)
         config_digest = manifest["config"]["digest"]
         config = await self._content.read_json(config_digest)
         size = manifest["config"].get("size", 0) + sum(layer.get("size", 0) for layer in manifest.get("layers", []))

@@ -155,10 +155,7 @@ class ImageLoader:
     async def _store_docker(self, files: ImageFiles, entry: Mapping[str, Any], lease: str) -> bytes:
         """Stores the image's parts; returns its manifest."""
         config = read(files, entry["Config"])
-        layers = []
-        for name in entry.get("Layers") or []:
-            digest, size, media_type = await self._store_file(files, name, lease)
-            layers.append({"mediaType": media_type, "digest": digest, "size": size})
+        layers = [await self._store_file(files, name, lease) for name in entry.get("Layers") or []]
         await self._content.write_bytes(config, lease)
         return encode_manifest(config, layers)
 
@@ -170,8 +167,8 @@ class ImageLoader:
             manifest = read(files, blob_path(choose_platform(document, self._architecture)["digest"]))
             document = json.loads(manifest)
         for blob in [document["config"], *document["layers"]]:
-            digest, _, _ = await self._store_file(files, blob_path(blob["digest"]), lease)
-            if digest != blob["digest"]:
+            stored = await self._store_file(files, blob_path(blob["digest"]), lease)
+            if stored["digest"] != blob["digest"]:
                 raise ArchiveError(f"{blob['digest']} has other bytes than its name says: the archive is damaged")
         return manifest
 
@@ -182,8 +179,8 @@ class ImageLoader:
             kept = labels if name.startswith("sha256:") else {**labels, PINNED_LABEL: "pinned"}  # may be nowhere else
             await self._content.set_name(name, media_type, digest_of(manifest), len(manifest), kept, lease)
 
-    async def _store_file(self, files: ImageFiles, name: str, lease: str) -> tuple[str, int, str]:
-        """Copies a file of the archive into the store; returns digest, size and, for a layer, the media type."""
+    async def _store_file(self, files: ImageFiles, name: str, lease: str) -> dict[str, Any]:
+        """Copies a file of the archive into the store; returns its descriptor, whose media type is that of a layer."""
         hasher = hashlib.sha256()
         head, size = b"", 0
         for chunk in chunks(files, name):
@@ -198,7 +195,7 @@ class ImageLoader:
         if not await self._content.keep(digest, lease):
             await self._content.write(f"load-{digest}", content(), digest=digest, size=size, lease=lease)
         suffix = "+gzip" if head[:2] == b"\x1f\x8b" else "+zstd" if head == b"\x28\xb5\x2f\xfd" else ""
-        return digest, size, LAYER_TYPE + suffix
+        return {"mediaType": LAYER_TYPE + suffix, "digest": digest, "size": size}
 
 
 def _layout_images(files: ImageFiles, path: str, wanted: str, architecture: str) -> list[Found]:

@@ -34,12 +34,8 @@ class Reference:
         return self.digest or self.tag
 
     def __str__(self) -> str:
-        text = self.name
-        if self.tag:
-            text += f":{self.tag}"
-        if self.digest:
-            text += f"@{self.digest}"
-        return text
+        text = self.tagged or self.name
+        return f"{text}@{self.digest}" if self.digest else text
 
 
 def parse_reference(text: str) -> Reference:

@@ -198,21 +198,15 @@ def _process(inputs: ContainerInputs, caps: dict[str, list[str]], traits: HostTr
 
 
 def process_args(config: cri.ContainerConfig, image: Mapping[str, Any]) -> list[str]:
-    command, args = list(config.command), list(config.args)
-    if not command:
-        command = list(image.get("Entrypoint") or [])
-        if not args:
-            args = list(image.get("Cmd") or [])
-    return command + args
+    if config.command:
+        return [*config.command, *config.args]
+    return [*(image.get("Entrypoint") or ()), *(config.args or image.get("Cmd") or ())]
 
 
 def environment(config: cri.ContainerConfig, image: Mapping[str, Any], hostname: str) -> list[str]:
     """The last value of a name counts, but the name keeps its first position."""
-    entries: dict[str, str] = {}
     base = [DEFAULT_PATH, *(["TERM=xterm"] if config.tty else []), *([f"HOSTNAME={hostname}"] if hostname else [])]
-    for entry in (*base, *(image.get("Env") or [])):
-        name, _, value = entry.partition("=")
-        entries[name] = value
+    entries = dict(entry.partition("=")[::2] for entry in (*base, *(image.get("Env") or [])))
     for pair in config.envs:
         entries[pair.key] = pair.value.decode() if isinstance(pair.value, bytes) else pair.value
     return [f"{name}={value}" for name, value in entries.items()]
@@ -329,12 +323,8 @@ def apply_edits(spec: dict[str, Any], edits: Iterable[Edits]) -> None:
             access = node.get("permissions") or "rwm"
             linux["resources"]["devices"] = [*linux["resources"]["devices"], {"allow": True, **rule, "access": access}]
         for mount in one.get("mounts") or ():
-            own = {
-                "destination": mount["containerPath"],
-                "source": mount["hostPath"],
-                "type": mount.get("type", "bind"),
-            }
-            spec["mounts"].append({**own, "options": list(mount.get("options") or ["rbind", "ro"])})
+            options, kind = mount.get("options") or ["rbind", "ro"], mount.get("type", "bind")
+            spec["mounts"].append(_mount(mount["hostPath"], mount["containerPath"], *options) | {"type": kind})
         for hook in one.get("hooks") or ():
             own = {key: hook[key] for key in ("path", "args", "env", "timeout") if key in hook}
             spec.setdefault("hooks", {}).setdefault(hook["hookName"], []).append(own)

@@ -78,7 +78,7 @@ class Sandboxes:
         self._reserved: set[str] = set()
 
     async def run(self, config: cri.PodSandboxConfig, handler: str) -> str:
-        if not self._core.settings.knows(handler):
+        if handler not in ("", "runc", *self._core.settings.runtimes):
             raise RpcError(Code.INVALID_ARGUMENT, f'no runtime for "{handler}" is configured')
         if not config.HasField("metadata"):
             raise RpcError(Code.INVALID_ARGUMENT, "sandbox config must include metadata")

@@ -17,7 +17,7 @@ _LENGTH_PREFIXED = (
     "content-location content-md5 content-range content-type date etag expect expires from host if-match "
     "if-modified-since if-none-match if-range if-unmodified-since last-modified location max-forwards pragma "
     "proxy-authenticate proxy-authorization range referer retry-after server te trailer transfer-encoding upgrade "
-    "user-agent vary via warning www-authenticate method get status|200 OK|version HTTP/1.1 url public set-cookie "
+    "user-agent vary via warning www-authenticate method get status 200_OK version HTTP/1.1 url public set-cookie "
     "keep-alive origin"
 )
 _TAIL = (
@@ -28,17 +28,8 @@ _TAIL = (
     "application/xhtml+xml,text/plain,text/javascript,publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset="
     "iso-8859-1,utf-,*,enq=0."
 )
-
-
-def _dictionary() -> bytes:
-    words: list[str] = []
-    for position, part in enumerate(_LENGTH_PREFIXED.split("|")):
-        words.extend([part] if position == 1 else part.split())
-    prefixed = b"".join(struct.pack(">I", len(word)) + word.encode() for word in words)
-    return prefixed + _TAIL.encode()
-
-
-DICTIONARY = _dictionary()
+_WORDS = [word.replace("_", " ").encode() for word in _LENGTH_PREFIXED.split()]
+DICTIONARY = b"".join(struct.pack(">I", len(word)) + word for word in _WORDS) + _TAIL.encode()
 
 SYN_STREAM, SYN_REPLY, RST_STREAM, SETTINGS, PING, GOAWAY, HEADERS, WINDOW_UPDATE = 1, 2, 3, 4, 6, 7, 8, 9
 FLAG_FIN = 1
@@ -202,10 +193,6 @@ def _parse_headers(raw: bytes) -> dict[str, str]:
 
     try:
         (count,) = struct.unpack_from(">I", raw)
-        headers: dict[str, str] = {}
-        for _ in range(count):
-            name = text()
-            headers[name] = text()
-        return headers
+        return {text(): text() for _ in range(count)}  # each name comes before its value
     except struct.error as error:
         raise SpdyError("a header block is cut short") from error

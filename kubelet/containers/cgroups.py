@@ -159,11 +159,7 @@ class CgroupTree:
         found: dict[str, str] = {}
         for middle in ("", "/burstable", "/besteffort"):
             for _, directory in self._directories(f"/{root}{middle}"):
-                if not directory.is_dir():
-                    continue
-                for entry in directory.iterdir():
-                    if entry.name.startswith("pod"):
-                        found[entry.name[3:]] = f"/{root}{middle}/{entry.name}"
+                found |= {entry.name[3:]: f"/{root}{middle}/{entry.name}" for entry in directory.glob("pod*")}
         return found
 
     def cpu_seconds(self, path: str) -> float | None:

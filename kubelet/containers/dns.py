@@ -55,14 +55,10 @@ def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Reso
             _unique((*base.searches, *(config.searches or ()))),
             tuple(options.values()),
         )
-    searches: list[str] = []  # as many as Kubernetes allows
-    size = 0
-    for search in base.searches[:MAX_SEARCHES]:
-        size += len(search) + (1 if searches else 0)
-        if size > MAX_SEARCH_CHARACTERS:
-            break
-        searches.append(search)
-    return Resolver(base.servers[:MAX_NAMESERVERS], tuple(searches), base.options)
+    searches = base.searches[:MAX_SEARCHES]  # as many as Kubernetes allows
+    while len(" ".join(searches)) > MAX_SEARCH_CHARACTERS:
+        searches = searches[:-1]
+    return Resolver(base.servers[:MAX_NAMESERVERS], searches, base.options)
 
 
 def _unique(items: Sequence[str]) -> tuple[str, ...]:

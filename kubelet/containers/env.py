@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 
 from apimachinery.quantity import Quantity
+from component_base.hosts import authority
 from kubeclient.views import BriefMeta, ServiceSpec
 from kubelet.containers.amounts import millis, of, whole
 from kubelet.containers.facts import ConfigError, ConfigObjects, NodeFacts, ObjectKey
@@ -60,12 +61,9 @@ def _default_limit(pod: Pod, resource: str, node: NodeFacts) -> Amount | None:
 
 
 def resource_value(pod: Pod, container: Container, ref: ResourceFieldRef, node: NodeFacts) -> str:
-    target = container
-    if ref.containerName:
-        named = pod.container(ref.containerName)
-        if named is None:
-            raise ConfigError(f"container {ref.containerName} not found")
-        target = named
+    target = pod.container(ref.containerName) if ref.containerName else container
+    if target is None:
+        raise ConfigError(f"container {ref.containerName} not found")
     kind, _, resource = ref.resource.partition(".")
     limits, requests = target.resources.limits, target.resources.requests
     amount = of(limits if kind == "limits" else requests, resource)
@@ -219,12 +217,10 @@ def _one_service(service: Service) -> dict[str, str]:
     for port in ports:
         if port.name:
             out[f"{prefix}_SERVICE_PORT_{port.name.upper().replace('-', '_')}"] = str(port.port)
-    joined = f"[{host}]" if ":" in host else host
-    for index, port in enumerate(ports):
+    for port in ports:
         protocol = port.protocol.lower() or "tcp"
-        url = f"{protocol}://{joined}:{port.port}"
-        if index == 0:
-            out[f"{prefix}_PORT"] = url
+        url = f"{protocol}://{authority(host, port.port)}"
+        out.setdefault(f"{prefix}_PORT", url)  # that of the first port
         stem = f"{prefix}_PORT_{port.port}_{protocol.upper()}"
         out |= {stem: url, f"{stem}_PROTO": protocol, f"{stem}_PORT": str(port.port), f"{stem}_ADDR": host}
     return out

@@ -190,5 +190,4 @@ _OPERATIONS = {
     "PodSandboxStatus": "podsandbox_status",
     "ListPodSandbox": "list_podsandbox",
     "UpdateContainerResources": "update_container",
-    "PortForward": "port_forward",
 }

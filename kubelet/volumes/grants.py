@@ -18,6 +18,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from apimachinery import Obj, timestamps
 from apimachinery.selectors import from_label_selector
 from component_base.clock import Clock
+from component_base.pki import private_pem
 from component_base.rng import system_rng
 from kubeclient.failures import failures
 from kubelet.api import Api, node_path
@@ -193,8 +194,7 @@ def _new_key(kind: str) -> tuple[bytes, bytes]:
         key = rsa.generate_private_key(65537, int(kind.removeprefix("RSA")))
     digest = None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256()
     request = x509.CertificateSigningRequestBuilder().subject_name(x509.Name([])).sign(key, digest)
-    plain = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
-    return key.private_bytes(serialization.Encoding.PEM, *plain), request.public_bytes(serialization.Encoding.DER)
+    return private_pem(key), request.public_bytes(serialization.Encoding.DER)
 
 
 DAY = 86400.0

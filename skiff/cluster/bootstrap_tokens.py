@@ -2,6 +2,7 @@
 
 import base64
 import re
+from contextlib import suppress
 from typing import Any
 
 from apimachinery import timestamps
@@ -25,11 +26,9 @@ def draw(rng: Rng) -> str:
 
 def parse_ttl(text: str) -> float:
     """Seconds for `24h`, `1h30m`, `90s`; 0 means that the token never expires. Raises ValueError."""
-    try:
+    with suppress(ValueError):
         if (seconds := parse_duration(text)) >= 0:
             return seconds
-    except ValueError:
-        pass
     raise ValueError(f"{text!r} is no duration; write it like 24h, 1h30m or 90s, or 0 for a token without an end")
 
 

@@ -76,6 +76,7 @@ def _is_address(name: str) -> bool:
 
 def wanted(settings: ClusterSettings) -> list[PlannedCertificate]:
     dns, ips = server_names(settings)
+    node = f"system:node:{settings.node_name}", ("system:nodes",)
     both = Usage.SERVER | Usage.CLIENT
     local_dns, local_ips = ("localhost", settings.node_name), ("127.0.0.1", *settings.node_ips)
     return [
@@ -83,15 +84,7 @@ def wanted(settings: ClusterSettings) -> list[PlannedCertificate]:
         PlannedCertificate("apiserver-kubelet-client", "ca", KUBELET_CLIENT),
         PlannedCertificate("apiserver-etcd-client", "etcd/ca", "kube-apiserver-etcd-client"),
         PlannedCertificate("front-proxy-client", "front-proxy-ca", "front-proxy-client"),
-        PlannedCertificate(
-            "kubelet-server",
-            KUBELET_CA,
-            f"system:node:{settings.node_name}",
-            ("system:nodes",),
-            local_dns[1:],
-            local_ips[1:],
-            Usage.SERVER,
-        ),
+        PlannedCertificate("kubelet-server", KUBELET_CA, *node, (settings.node_name,), settings.node_ips, Usage.SERVER),
         PlannedCertificate("etcd/server", "etcd/ca", settings.node_name, (), local_dns, local_ips, both),
         PlannedCertificate("etcd/peer", "etcd/ca", settings.node_name, (), local_dns, local_ips, both),
     ]

@@ -148,9 +148,8 @@ async def wait_for_token(client: RestClient, clock: Clock, seconds: float) -> bo
     """Waits until the first account has the token that README's curl example uses. False after the time-out."""
     end = clock.monotonic() + seconds
     query = {"fieldSelector": "type=kubernetes.io/service-account-token"}
-    while True:
-        if (await client.get("/api/v1/namespaces/kube-system/secrets", query)).get("items"):
-            return True
+    while not (await client.get("/api/v1/namespaces/kube-system/secrets", query)).get("items"):
         if clock.monotonic() >= end:
             return False
         await clock.sleep(PAUSE_SECONDS)
+    return True

@@ -80,7 +80,6 @@ def _start_apart(layout: Layout, command: Sequence[str]) -> None:
             start_new_session=True,
             cwd="/",
             env=environment,
-            close_fds=True,
         )
 
 

@@ -82,9 +82,7 @@ def etcd(settings: ClusterSettings, layout: Layout) -> Process:
             "etcd_raft",
             f"--name={settings.node_name}",
             f"--data-dir={layout.etcd}",
-            f"--listen-client-urls={local}"
-            if settings.node_ip == "127.0.0.1"
-            else f"--listen-client-urls={local},{client}",
+            f"--listen-client-urls={local}" + ("" if settings.node_ip == "127.0.0.1" else f",{client}"),
             f"--advertise-client-urls={client}",
             f"--listen-peer-urls={peer}",
             f"--initial-advertise-peer-urls={peer}",
@@ -126,8 +124,7 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
             f"--etcd-keyfile={pki / store_key}",
             f"--encryption-provider-config={pki / ENCRYPTION}",
             "--encryption-provider-config-automatic-reload=true",
-            f"--tls-cert-file={pki / 'apiserver.crt'}",
-            f"--tls-private-key-file={pki / 'apiserver.key'}",
+            *_certificate(pki / "apiserver"),
             f"--client-ca-file={pki / 'ca.crt'}",
             f"--service-cluster-ip-range={settings.service_cidr}",
             f"--service-account-issuer=https://kubernetes.default.svc.{settings.cluster_domain}",

@@ -62,8 +62,8 @@ def time(text: Any) -> str:
     return format_datetime(moment.replace(microsecond=0))
 
 
-def words(found: Iterable[Any] | None, between: str = ", ") -> str:
-    return between.join(str(one) for one in found or ()) or NONE
+def words(found: Iterable[Any] | None) -> str:
+    return ", ".join(str(one) for one in found or ()) or NONE
 
 
 def fields(obj: Mapping[str, Any], titles: Mapping[str, str], indent: str = "") -> list[str]:

@@ -5,6 +5,7 @@ not padded. So the columns below a heading are independent of those above it.
 """
 
 from collections.abc import Sequence
+from itertools import groupby
 
 import click
 
@@ -12,22 +13,13 @@ import click
 def aligned(lines: Sequence[str]) -> list[str]:
     """The lines with spaces instead of tabs."""
     rows = [line.split("\t") for line in lines]
-    widths: list[list[int]] = [[0] * (len(row) - 1) for row in rows]
-    for column in range(max((len(row) for row in rows), default=1) - 1):
-        start = 0
-        while start < len(rows):
-            end = start
-            while end < len(rows) and len(rows[end]) - 1 > column:
-                end += 1
-            if end > start:
-                longest = max(len(row[column]) for row in rows[start:end])
-                for place in range(start, end):
-                    widths[place][column] = longest + 2 if longest else 0
-            start = max(end, start + 1)
-    return [
-        "".join(cell.ljust(width) for cell, width in zip(row, sizes, strict=False)) + row[-1]
-        for row, sizes in zip(rows, widths, strict=True)
-    ]
+    for column in range(max(map(len, rows), default=1) - 1):
+        for has_cell, group in groupby(rows, key=lambda row: len(row) - 1 > column):
+            neighbours = list(group) if has_cell else []
+            if longest := max((len(row[column]) for row in neighbours), default=0):
+                for row in neighbours:
+                    row[column] = row[column].ljust(longest + 2)
+    return ["".join(row) for row in rows]
 
 
 class Columns:

@@ -3,6 +3,7 @@
 import json
 import re
 from collections.abc import Iterator, Sequence
+from itertools import zip_longest
 from typing import Any
 
 from apimachinery.jsonpath import compiled, find
@@ -66,14 +67,10 @@ def _found(path: str, document: Any) -> list[Any]:
 
 def _split(text: str) -> list[tuple[str, str | None]]:
     """Literal texts, each with the action in braces after it. Braces within quotes belong to the action."""
-    found: list[tuple[str, str | None]] = []
-    place = 0
-    for action in _ACTION.finditer(text):
-        found.append((text[place : action.start()], action[1]))
-        place = action.end()
-    if "{" in text[place:]:
+    parts = _ACTION.split(text)
+    if "{" in parts[-1]:
         raise ValueError(f"unclosed action in template {text!r}")
-    return [*found, (text[place:], None)]
+    return list(zip_longest(parts[::2], parts[1::2]))
 
 
 def _pieces(action: str) -> list[tuple[str, str]]:

@@ -25,6 +25,8 @@ from etcd_raft.wal.records import CorruptionError, Identity
 MAGIC = b"SKSNAP01"
 KEEP = 2
 MAX_CHUNK = 64 << 20
+#: A snapshot is synced after each part of this size. The log's syncs wait behind it, and with them all writes.
+SYNC_BYTES = 8 << 20
 _U32 = struct.Struct("<I")
 _CHUNK = struct.Struct("<II")
 _NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.snap$")
@@ -58,7 +60,7 @@ class SnapshotWriter:
         #: Written by `finish`: if a write failed here, nobody could call `abort`.
         self._start = MAGIC + _U32.pack(len(encoded)) + encoded + _U32.pack(zlib.crc32(encoded))
         self._header = header
-        self._offset = len(self._start)
+        self._offset = self._synced = len(self._start)
         self._crc = 0
 
     def write(self, chunk: bytes) -> None:
@@ -68,6 +70,9 @@ class SnapshotWriter:
             self._file.write_at(self._offset, _CHUNK.pack(len(piece), crc) + piece)
             self._offset += _CHUNK.size + len(piece)
             self._crc = zlib.crc32(_U32.pack(crc), self._crc)
+            if self._offset - self._synced >= SYNC_BYTES:
+                self._file.sync()
+                self._synced = self._offset
 
     def finish(self) -> SnapshotFile:
         self._file.write_at(self._offset, _CHUNK.pack(0, self._crc))

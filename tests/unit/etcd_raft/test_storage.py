@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import patch
+
 import pytest
 
 from etcd_raft.member.storage import Storage
@@ -185,3 +187,12 @@ def test_truncated_and_foreign_snapshot_files() -> None:
         with pytest.raises(CorruptionError):
             list(store.chunks(store.open(file.path)))
         inode.now[:] = whole
+
+
+def test_a_large_snapshot_is_synced_in_parts() -> None:
+    """One sync at its end would hold up those of the log for as long as the disk needs for all of it."""
+    writer = filled(SimulatedDisk(), 5).create_snapshot(SnapshotMeta(5, 1, VOTERS), b"roster")
+    with patch.object(writer, "_file") as file:
+        for _ in range(20):
+            writer.write(bytes(1 << 20))
+    assert file.sync.call_count == 2

@@ -120,7 +120,8 @@ class Load:
             if event["type"] == "DELETED":
                 told.discard(uid)
             elif pod.metadata.deletionTimestamp is not None:
-                await self.ask("delete a pod", "DELETE", path, {"gracePeriodSeconds": 0}, node)
+                if event["object"]["metadata"]["deletionGracePeriodSeconds"]:  # 0 is the echo of its own request
+                    await self.ask("delete a pod", "DELETE", path, {"gracePeriodSeconds": 0}, node)
             elif uid not in told:
                 told.add(uid)
                 await self.ask("patch a status", "PATCH", f"{path}/status", running(uid), node)

@@ -15,6 +15,7 @@ import email.utils
 import urllib.parse
 from collections import deque
 from functools import partial
+from itertools import chain
 from typing import Any
 from weakref import WeakSet
 
@@ -244,8 +245,8 @@ class ServiceProtocol(HttpToolsProtocol):
     def on_headers_complete(self) -> None:
         self._in_head = False
         version = self.parser.get_http_version()
-        names = {name for name, _ in self.headers}
-        self._head_bytes = len(self._url) + sum(len(name) + len(value) for name, value in self.headers)
+        names = dict(self.headers)
+        self._head_bytes = sum(map(len, chain(*self.headers)), len(self._url))
         if self._head_bytes > MAX_HEAD_BYTES or (b"host" not in names and version == "1.1"):
             raise ValueError("the head is too large, or has no Host header")
         expects = b"expect" in names and any(

@@ -110,7 +110,7 @@ class Configuration:
         schema = next((one for one in self._of_users[who] if one.matches(user, target)), self._schemas[-1])
         level = self.levels[schema.level]
         held = self.seats[schema.level]
-        counts = self.counts.setdefault((level.name, schema.name), Counts())
+        counts = self.counts[level.name, schema.name] = self.counts.get((level.name, schema.name)) or Counts()
         marks = (
             (b"x-kubernetes-pf-flowschema-uid", schema.uid.encode()),
             (b"x-kubernetes-pf-prioritylevel-uid", level.uid.encode()),

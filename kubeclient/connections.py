@@ -94,6 +94,8 @@ class Connections:
         self._closed = False
         #: Where connections are hard to get, a watch must not keep the last one: the next Lease needs it.
         self.spares_one = False
+        #: The loop's time at the last new connection.
+        self.connected_at = 0.0
 
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
@@ -143,6 +145,7 @@ class Connections:
         finally:
             self._connecting.discard(limit)
         self._all.add(made)
+        self.connected_at = loop.time()
         return made
 
     def lost(self, connection: HttpConnection) -> None:

@@ -49,6 +49,8 @@ TRUST_SECONDS, UNWELL_TRUST_SECONDS = 10.0, 1.0
 PAUSES = (0.2, 0.5, 1.0, 2.0, 4.0)
 #: A server is crowded for so long after its answer, if that came as soon after a time-out. Leases come more often.
 CROWDED_SECONDS = 25.0
+#: One that has taken no new connection for so long is not crowded, but closed to them.
+CLOSED_SECONDS = 120.0
 UNWELL = frozenset((500, 503, 504))
 MAX_BYTES = 64 * 1024
 
@@ -113,7 +115,8 @@ class Servers:
             try:
                 reply = await connections.send(method, target, headers, content, patience)
             except (httpx.ConnectError, httpx.ConnectTimeout) as error:
-                if not isinstance(error.__cause__, ConnectionRefusedError):  # a full queue also resets some
+                is_full = isinstance(error, httpx.ConnectTimeout) or isinstance(error.__cause__, ConnectionResetError)
+                if is_full and self._reached.get(server) is connections:  # closing them also ends attempts
                     self._timed_out[server] = asyncio.get_running_loop().time()
                     if server == self._present and self._must_wait():
                         raise
@@ -132,7 +135,8 @@ class Servers:
                 if server in self._timed_out and reply.status not in UNWELL:
                     now = asyncio.get_running_loop().time()
                     if now < self._timed_out[server] + CROWDED_SECONDS:
-                        self._crowded[server], connections.spares_one = now + CROWDED_SECONDS, True
+                        self._crowded[server] = min(now + CROWDED_SECONDS, connections.connected_at + CLOSED_SECONDS)
+                        connections.spares_one = True
                 if reply.status in UNWELL and server == self._present:
                     self._crowded.pop(server, None)
                     self._unwell.set()
@@ -188,7 +192,7 @@ class Servers:
 
     def _doubt(self, server: str) -> None:
         is_asked = self._question is not None and not self._question.done()
-        if server == self._present and not is_asked and not self._must_wait():
+        if server == self._present and not is_asked and self._from(server) != [server]:
             from component_base.tasks import spawn  # only services need it, and commands start sooner
 
             self._question = spawn(self._examine(server), f"what is wrong with {server}")
@@ -196,7 +200,9 @@ class Servers:
     async def _examine(self, doubted: str) -> None:
         """Checks the doubted server until the client has changed to another one, or all requests were answered."""
         while True:
-            if other := await self._found_beside(doubted):
+            if self._must_wait():
+                pass  # questions would add to the crowd
+            elif other := await self._found_beside(doubted):
                 await self._change(doubted, other)
             elif not self._is_trusted(doubted):
                 was_late = self._is_late(doubted) and not await _happens(self._unwell, PATIENCE_SECONDS)
@@ -204,7 +210,7 @@ class Servers:
                     return
                 await self._leave_unready(doubted)
             self._unwell.clear()
-            if self._present != doubted or not self._is_late(doubted) or self._must_wait():
+            if self._present != doubted or not self._is_late(doubted):
                 return
             await asyncio.sleep(AGAIN_SECONDS)
 

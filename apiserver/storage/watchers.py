@@ -8,6 +8,7 @@ from collections.abc import Callable, Hashable, Iterable
 from itertools import chain
 from typing import Protocol
 
+from apimachinery import Obj
 from apiserver.storage.cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, Hint, ResourceCache
 
 log = logging.getLogger(__name__)
@@ -18,7 +19,7 @@ MAXIMUM_BACKLOG_BYTES = 64 * 1024 * 1024
 
 Render = Callable[[str, CacheEntry, bool], bytes]
 Matches = Callable[[CacheEntry], bool]
-Shown = Callable[[CacheEntry], object]
+Shown = Callable[[Obj], object]
 
 
 class Sink(Protocol):
@@ -166,7 +167,7 @@ class WatchGroup:
         previous = change.previous
         if previous is None or not self._matches(previous):
             return ADDED if now else "", change.entry
-        if now and self._shown is not None and self._shown(previous) == self._shown(change.entry):
+        if now and self._shown is not None and self._shown(previous.peek()) == self._shown(change.entry.peek()):
             return "", change.entry
         if now or change.type == DELETED:
             return MODIFIED if now else DELETED, change.entry

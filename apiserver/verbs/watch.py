@@ -69,7 +69,7 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     at = cache.at(core.feed.revision)
     after = revision if revision and not initial and revision > at else 0
     watcher = Watcher(core.feed.beat, exchange.sink if packed is None else None)
-    shown = _node_place if info.group_resource == "nodes" and NO_HEARTBEATS.items() <= exchange.query.items() else None
+    shown = info.strategy.without_heartbeats if NO_HEARTBEATS.items() <= exchange.query.items() else None
     view = (namespace, after, shown, *chosen.texts, *renderer.view)
 
     def sees(entry: CacheEntry) -> bool:
@@ -87,12 +87,6 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     finally:
         core.traffic.closed(watcher)
         hub.leave(view, watcher)
-
-
-def _node_place(entry: CacheEntry) -> object:
-    """What other nodes need of a Node. Another program may have stored any status."""
-    status = (node := entry.shared()).get("status")
-    return entry.labels, node.get("spec"), status.get("addresses") if isinstance(status, dict) else status
 
 
 async def begin(exchange: Exchange, media_type: str, is_packed: bool = False) -> None:

@@ -155,6 +155,12 @@ def roles(obj: Obj) -> list[str]:
     return sorted(found - {""})
 
 
+def _place(node: Obj) -> object:
+    """What other nodes need of a Node. Another program may have stored any status."""
+    status = node.get("status")
+    return node["metadata"].get("labels"), node.get("spec"), isinstance(status, dict) and status.get("addresses")
+
+
 NODE = Kind(
     "v1 nodes Node c all short=no proxy:proxy:NodeProxyOptions status:status key=minions",
     defaults=default,
@@ -175,4 +181,5 @@ NODE = Kind(
     row=row,
     finish=fill_allocatable,
     selectable=replace(in_spec(unschedulable=False), knows_namespace=False),
+    without_heartbeats=_place,
 )

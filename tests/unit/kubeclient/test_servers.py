@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 
 import httpx
@@ -306,6 +307,44 @@ async def test_connections_to_a_crowded_server_are_kept(full: set[str], others: 
         with pytest.raises(httpx.ConnectTimeout):  # it leaves the only connection to Leases
             await servers.send("GET", "/pods?watch=true", {}, None, None)
         assert (await ask(servers, "PUT"), served.connections) == (b"ok", 1)
+        await servers.close()
+
+
+@pytest.mark.usefixtures("soon")
+async def test_a_request_that_hangs_at_a_crowded_server_goes_on_later(
+    full: set[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(module, "CROWDED_SECONDS", 0.5)
+    async with reached(saying(OK)) as (crowded, first), reached(saying(OK)) as (_, second):
+        servers = among(first, second)
+        full |= {first, second}
+        with pytest.raises(httpx.ConnectTimeout):
+            await ask(servers)
+        full.remove(first)
+        await ask(servers)
+        full.clear()
+        crowded.script = api(FAILED, _say_nothing)
+        assert await ask(servers) == b"ok"
+        await servers.close()
+
+
+async def test_a_server_that_only_serves_old_connections_is_left(
+    full: set[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with reached(saying(OK)) as (_, first), reached(saying(OK)) as (served, second):
+        servers, loop = among(first, second), asyncio.get_running_loop()
+        full |= {first, second}
+        with pytest.raises(httpx.ConnectTimeout):
+            await ask(servers)
+        full.remove(first)
+        await ask(servers)
+        full ^= {first, second}
+        for seconds in range(0, 150, 10):
+            await ask(servers, "PUT")
+            with suppress(httpx.ConnectTimeout):
+                await servers.send("GET", "/pods?watch=true", {}, None, None)
+            assert bool(served.requests) == (seconds >= module.CLOSED_SECONDS)
+            monkeypatch.setattr(loop, "time", lambda now=loop.time: now() + 10)
         await servers.close()
 
 

@@ -55,6 +55,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         any_certificate=True,
         reuse_port=not worker.is_alone,
         handshakes=upstreams_flags.handshakes(values),
+        streams=upstreams_flags.streams(values),
         by_name=options.certificates_by_name(values["tls-sni-cert-key"]),
         security="; ".join(values["strict-transport-security-directives"]),
         polling=Polling(clock.monotonic) if has_cpu_to_spare() else None,

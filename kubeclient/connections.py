@@ -8,18 +8,26 @@ import asyncio
 import re
 import ssl
 from collections.abc import Callable, Mapping, Sequence
-from typing import Protocol
+from functools import partial
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar
 from urllib.parse import quote, urlencode, urlsplit
 
 from component_base.late_httpx import httpx
 from kubeclient.connection import HttpConnection
 
+if TYPE_CHECKING:
+    from kubeclient.streams import SharedConnection
+
+C = TypeVar("C", HttpConnection, "SharedConnection")
 CONNECT_SECONDS = 10.0
 #: How long a connection stays open without requests: longer than the periods of leases and reports, but shorter than
 #: the apiserver waits. A new connection costs a TLS handshake with certificates.
 IDLE_SECONDS = 90.0
 #: The most idle connections; those that a burst opened beyond this number are closed after their request.
 IDLE_CONNECTIONS = 64
+#: RFC 9113 advises servers to take at least so many requests on one connection.
+_USUAL_STREAMS = 100
+_MOST_REFUSALS = 3
 #: Characters that need no encoding in a path; "%" is among them because callers may have encoded the path.
 _SAFE = "/._~:@!$&'()*+,;=%?-"
 _plain = re.compile(f"[A-Za-z0-9{re.escape(_SAFE)}]*").fullmatch
@@ -65,7 +73,7 @@ def target(path: str, params: Sequence[tuple[str, str]]) -> str:
 
 
 class Connections:
-    """The connections to one server. Each carries one request at a time; the most recently used one is used next."""
+    """The connections to one server. Those with HTTP/1.1 carry one request at a time; the last used comes next."""
 
     def __init__(
         self,
@@ -75,25 +83,29 @@ class Connections:
         idle: int = IDLE_CONNECTIONS,
         connect_seconds: Callable[[], float] = lambda: CONNECT_SECONDS,
         at: tuple[str, int] | None = None,
+        shared_tls: Callable[[], ssl.SSLContext] | None = None,
     ) -> None:
         """The path of the URL `server` is put before every request's; its certificate must contain `tls_name`.
 
-        `at` is the host and port to connect to, if they differ from those of the URL.
+        `at` is the host and port to connect to, if they differ from those of the URL. With `shared_tls`, which must
+        offer HTTP/2, GETs share a connection. Writes do not: no Lease waits behind a list, and they reach all workers.
         """
         url = urlsplit(server)
         assert url.hostname is not None, f"{server} names no host"
         self._host, self._port = at or (url.hostname, url.port or (80 if tls is None else 443))
         self._tls, self._tls_name = tls, (tls_name or url.hostname) if tls is not None else None
         self._prefix = url.path.rstrip("/")
-        self._host_line = f"Host: {url.netloc.rpartition('@')[2]}\r\n"
+        self._authority = url.netloc.rpartition("@")[2]
+        self._shared_tls = shared_tls
+        self._shared: list[SharedConnection] = []
+        #: The last attempt to open one of these, for which all GETs wait.
+        self._sharing: asyncio.Future[None] | None = None
         self._idle: list[HttpConnection] = []
         self._most_idle = idle
         self._connect_seconds = connect_seconds
-        self._all: set[HttpConnection] = set()
+        self._all: set[HttpConnection | SharedConnection] = set()
         self._connecting: set[asyncio.Timeout] = set()
         self._closed = False
-        #: Where connections are hard to get, a watch must not keep the last one: the next Lease needs it.
-        self.spares_one = False
         #: The loop's time at the last new connection.
         self.connected_at = 0.0
 
@@ -101,7 +113,11 @@ class Connections:
         self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
     ) -> Reply:
         """Implements `Wire`. Raises httpx.TransportError if the server cannot be reached or closes the connection."""
-        lines = [f"{method} {self._prefix}{target} HTTP/1.1\r\n", self._host_line]
+        if self._closed:
+            raise RuntimeError("this client is closed")
+        if method == "GET" and content is None and (reply := await self._get_shared(target, headers, patience)):
+            return reply
+        lines = [f"{method} {self._prefix}{target} HTTP/1.1\r\n", f"Host: {self._authority}\r\n"]
         lines += [f"{name}: {value}\r\n" for name, value in headers.items()]
         if content is not None or method not in ("GET", "DELETE"):
             lines.append(f"Content-Length: {len(content or b'')}\r\n")
@@ -111,11 +127,11 @@ class Connections:
         request = b"%b\r\n%b" % (head.encode("latin-1"), content or b"")
         while self._idle and not self._idle[-1].reusable:  # it is being closed, which takes a while with TLS
             self._idle.pop()
-        spared = self.spares_one and "watch=true" in target
-        connection = self._idle.pop() if len(self._idle) > spared else await self._connect()
-        if self._closed:  # Meanwhile this server was left. Nothing was sent, so the request may go to the next one.
-            connection.close()
-            raise httpx.ConnectError(f"the connection to {self._host}:{self._port} is not needed any more")
+        if self._idle:
+            connection = self._idle.pop()
+        else:
+            make = partial(HttpConnection, asyncio.get_running_loop(), self.lost, IDLE_SECONDS)
+            connection = await self._connect(make, self._tls)
         try:
             connection.ask(request, patience)
             return _Reply(self, connection, await connection.head())
@@ -123,20 +139,46 @@ class Connections:
             connection.close()
             raise
 
-    async def _connect(self) -> HttpConnection:
-        if self._closed:
-            raise RuntimeError("this client is closed")
+    async def _get_shared(self, target: str, headers: Mapping[str, str], patience: float | None) -> Reply | None:
+        """None if the server does not speak HTTP/2, or keeps refusing the stream."""
+        where = {":method": "GET", ":scheme": "https", ":authority": self._authority, ":path": self._prefix + target}
+        refusals = 0
+        while self._shared_tls is not None and refusals < _MOST_REFUSALS:
+            connection = next((one for one in self._shared if one.is_usable), None)
+            if connection is None:
+                if self._sharing is None or self._sharing.done():
+                    self._sharing = asyncio.ensure_future(self._share(self._shared_tls()))
+                    self._sharing.add_done_callback(lambda done: done.cancelled() or done.exception())  # all may leave
+                await asyncio.shield(self._sharing)
+                refusals += all(one.is_leaving or one.is_closed for one in self._shared)
+                continue
+            reply = connection.ask([*where.items(), *headers.items()], patience)
+            try:
+                if await reply.head():
+                    return reply
+            except BaseException:
+                reply.give_up()
+                raise
+            refusals += 1
+        return None
+
+    async def _share(self, tls: ssl.SSLContext) -> None:
+        from kubeclient.streams import SharedConnection  # commands start sooner without it
+
+        most = self._shared[0].most_streams if self._shared else _USUAL_STREAMS
+        made = await self._connect(partial(SharedConnection, self.lost, IDLE_SECONDS, most), tls)
+        if not made.is_understood:
+            self._shared_tls = None
+        self._shared = [one for one in (*self._shared, made) if not one.is_closed]
+
+    async def _connect(self, make: Callable[[], C], tls: ssl.SSLContext | None) -> C:
         loop = asyncio.get_running_loop()
-        limit = asyncio.timeout(self._connect_seconds())
+        limit = asyncio.timeout(0 if self._closed else self._connect_seconds())
         self._connecting.add(limit)
         try:
             async with limit:
                 _, made = await loop.create_connection(
-                    lambda: HttpConnection(loop, self.lost, IDLE_SECONDS),
-                    self._host,
-                    self._port,
-                    ssl=self._tls,
-                    server_hostname=self._tls_name,
+                    make, self._host, self._port, ssl=tls, server_hostname=self._tls_name
                 )
         except TimeoutError:
             raise httpx.ConnectTimeout(f"{self._host}:{self._port} does not answer") from None
@@ -144,14 +186,19 @@ class Connections:
             raise httpx.ConnectError(str(error)) from error
         finally:
             self._connecting.discard(limit)
+        if self._closed:  # Meanwhile this server was left. Nothing was sent, so the request may go to the next one.
+            made.close()
+            raise httpx.ConnectError(f"the connection to {self._host}:{self._port} is not needed any more")
         self._all.add(made)
         self.connected_at = loop.time()
         return made
 
-    def lost(self, connection: HttpConnection) -> None:
+    def lost(self, connection: Any) -> None:
         self._all.discard(connection)
         if connection in self._idle:
             self._idle.remove(connection)
+        elif connection in self._shared:
+            self._shared.remove(connection)
 
     def give_back(self, connection: HttpConnection) -> None:
         if connection.reusable and not self._closed and len(self._idle) < self._most_idle:

@@ -129,13 +129,14 @@ class KubeConfig:
         server, ca = f"https://{authority(host, port)}", (folder / "ca.crt").read_bytes()
         return cls(server, ca, token_file=folder / "token", namespace=namespace)
 
-    def ssl_context(self) -> ssl.SSLContext:
-        """The TLS context for this configuration. Raises KubeConfigError if certificate and key do not match."""
+    def ssl_context(self, *protocols: str) -> ssl.SSLContext:
+        """A new TLS context, which offers `protocols`. Raises KubeConfigError if certificate and key do not match."""
         try:
             context = server_trust.unverified() if self.insecure else server_trust.context(self.ca)
         except ValueError as error:
             raise KubeConfigError(f"the certificate authority of {self.server} is not PEM: {error}") from error
         context.minimum_version = ssl.TLSVersion.TLSv1_2
+        context.set_alpn_protocols(protocols)
         if self.client_certificate is not None and self.client_key is not None:
             _load_pair(context, self.client_certificate, self.client_key)
         return context

@@ -88,6 +88,7 @@ def ask(plugin: Obj, cluster: Obj) -> Obj:
 class UserClient(RestClient):
     """A client for people: asks their program again when its credentials have expired, and once if they are refused."""
 
+    shares = False  # a command would need a second handshake for its write
     _asking = cached_property(lambda _: asyncio.Lock())
 
     async def fresh(self, refused: KubeConfig | None = None) -> KubeConfig:

@@ -10,7 +10,7 @@ import asyncio
 import copy
 import json
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
-from functools import partial
+from functools import cache, partial
 from typing import Any, NamedTuple, Protocol, Self
 from urllib.parse import urlsplit
 
@@ -84,6 +84,9 @@ class Tokens(Protocol):
 
 
 class RestClient:
+    #: Whether GETs share a connection with HTTP/2.
+    shares = True
+
     def __init__(
         self,
         config: KubeConfig,
@@ -124,8 +127,10 @@ class RestClient:
 
             return through_proxy(config, tls)
 
+        shared = cache(partial(config.ssl_context, "h2", "http/1.1")) if tls is not None and self.shares else None
+
         def reach(server: str, connect_seconds: Callable[[], float]) -> Connections:
-            return Connections(server, tls, config.tls_server_name, connect_seconds=connect_seconds)
+            return Connections(server, tls, config.tls_server_name, connect_seconds=connect_seconds, shared_tls=shared)
 
         if tls is None or config.others is None:
             return reach(config.server, lambda: CONNECT_SECONDS)

@@ -136,7 +136,6 @@ class Servers:
                     now = asyncio.get_running_loop().time()
                     if now < self._timed_out[server] + CROWDED_SECONDS:
                         self._crowded[server] = min(now + CROWDED_SECONDS, connections.connected_at + CLOSED_SECONDS)
-                        connections.spares_one = True
                 if reply.status in UNWELL and server == self._present:
                     self._crowded.pop(server, None)
                     self._unwell.set()

@@ -7,6 +7,7 @@ own applications can send a complete answer without ASGI messages: see `Cycle.re
 
 import asyncio
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, ClassVar
 
@@ -23,12 +24,13 @@ Header = tuple[bytes, bytes]
 App = Callable[[Any, Any, Any], Awaitable[None]]
 _CLOSED: Message = {"type": "http.disconnect"}
 #: Status codes without a body and without Content-Length.
-_BARE = frozenset((204, 304))
+BARE = frozenset((204, 304))
+TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 _CR, _LF = b"\r\n"
 _CLOSING = b"connection: close"
 
 
-class Cycle:
+class Cycle(ABC):
     """`body` grows until `more_body` is False. `disconnected` is set when the client has gone."""
 
     #: How many bytes all requests together may still gather, besides the first 64 kB of each.
@@ -39,7 +41,8 @@ class Cycle:
         "response_started", "scope", "task",
     )  # fmt: skip
 
-    def __init__(self, connection: "ServiceProtocol", scope: Any, keep_alive: bool, expects_continue: bool) -> None:
+    def __init__(self, connection: Any, scope: Any, keep_alive: bool, expects_continue: bool) -> None:
+        """`connection` has the server's `state`, and a `flow` like uvicorn's."""
         self._connection = connection
         self.scope: Any = scope
         self.keep_alive = keep_alive
@@ -78,19 +81,28 @@ class Cycle:
         finally:
             Cycle.room += self._gathered
             if not self.response_started:
-                self._connection.answered(self)
+                self._connection.state.answered(self)
             task, self.task = self.task, None
             if task is not None:
-                self._connection.tasks.discard(task)
+                self._connection.state.tasks.discard(task)
 
     def _break_off(self) -> None:
         if self.response_started:
-            self._connection.transport.close()
+            self._close()
         elif not self.disconnected:
             self.keep_alive = False
-            self.respond(500, [(b"content-type", b"text/plain; charset=utf-8")], b"Internal Server Error")
+            self.respond(500, [TEXT], b"Internal Server Error")
 
     # -- Called by the connection
+
+    def add(self, body: bytes) -> bool:
+        """More of the body has arrived. True: read no more of it until `flow.resume_reading`."""
+        if self.response_complete:
+            return False
+        self.body = self.body or bytearray()  # bytes would be copied for each of many small pieces
+        self.body += body
+        self.wake()
+        return len(self.body) > HIGH_WATER_LIMIT
 
     def wake(self) -> None:
         """There is something to `receive`: more of the body, its end, or the end of the connection."""
@@ -118,8 +130,8 @@ class Cycle:
         """Tells a client that waits for it to send its body."""
         if self._expects_continue:
             self._expects_continue = False
-            if not self.disconnected and not self._connection.transport.is_closing():
-                self._connection.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+            if not self.disconnected:
+                self._continue()
 
     async def _news(self) -> None:
         if self._waiting is None or self._waiting.done():
@@ -149,7 +161,6 @@ class Cycle:
             if kind != "http.response.start":
                 raise RuntimeError(f"an answer begins with http.response.start, not with {kind}")
             self._begin(message["status"], message.get("headers", ()))
-            asyncio.get_running_loop().call_soon(self._flush_head)
         elif self.response_complete or kind != "http.response.body":
             raise RuntimeError(f"{kind} after the answer's {'end' if self.response_complete else 'head'}")
         else:
@@ -162,13 +173,51 @@ class Cycle:
         """Whether the client reads slowly: code with much to send should wait, with `send`."""
         return self._connection.flow.write_paused
 
+    def stream(self, data: bytes) -> None:
+        """Sends more of an answer that has begun. Check `is_paused` before, since this never waits."""
+        if not self.disconnected:
+            self._body(data, True)
+
+    def _settle(self) -> None:
+        """Called when the answer begins."""
+        self.response_started = True
+        self._connection.state.answered(self)
+        if self._expects_continue and self.more_body:  # the client may or may not send the body now
+            self.keep_alive = False
+        self._expects_continue = False
+
+    def _count(self, body: bytes, more: bool) -> None:
+        self._left -= len(body)
+        if self._left < 0 or (self._left and not more):
+            raise RuntimeError(f"the answer's body is {'longer' if self._left < 0 else 'shorter'} than it said")
+
+    # -- What each version of HTTP does in its own way
+
+    @abstractmethod
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         """Sends a whole answer at once; adds the headers for its length and for closing the connection."""
+
+    @abstractmethod
+    def _begin(self, status: int, headers: Sequence[Header]) -> None: ...
+    @abstractmethod
+    def _body(self, body: bytes, more: bool) -> None: ...
+    @abstractmethod
+    def _continue(self) -> None: ...
+    @abstractmethod
+    def _close(self) -> None:
+        """Ends an answer so that the client knows it to be incomplete."""
+
+
+class Http1Cycle(Cycle):
+    __slots__ = ()
+    _connection: "ServiceProtocol"
+
+    def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         if self.disconnected:
             return
         self._settle()
         lines = [*self._connection.state.standing(), *map(b": ".join, headers)]
-        if status not in _BARE:
+        if status not in BARE:
             lines.append(b"content-length: %d" % len(body))
         if not self.keep_alive:
             lines.append(_CLOSING)
@@ -180,10 +229,12 @@ class Cycle:
             self._connection.transport.write(answer)
         self._complete()
 
-    def stream(self, data: bytes) -> None:
-        """Sends more of an answer that has begun. Check `is_paused` before, since this never waits."""
-        if not self.disconnected:
-            self._body(data, True)
+    def _continue(self) -> None:
+        if not self._connection.transport.is_closing():
+            self._connection.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+
+    def _close(self) -> None:
+        self._connection.transport.close()
 
     def _begin(self, status: int, headers: Sequence[Header]) -> None:
         self._settle()
@@ -201,19 +252,12 @@ class Cycle:
                 self.keep_alive, says_close = False, True
         if not self.keep_alive and not says_close:
             lines.append(_CLOSING)
-        if length is None and not self._chunked and not self._is_head and status not in _BARE:
+        if length is None and not self._chunked and not self._is_head and status not in BARE:
             self._chunked = True
             lines.append(b"transfer-encoding: chunked")
         self._head = _head(status, lines)
         self._left = 0 if self._chunked or self._is_head else length or 0
-
-    def _settle(self) -> None:
-        """Called when the answer begins."""
-        self.response_started = True
-        self._connection.answered(self)
-        if self._expects_continue and self.more_body:  # the client may or may not send the body now
-            self.keep_alive = False
-        self._expects_continue = False
+        asyncio.get_running_loop().call_soon(self._flush_head)
 
     def _flush_head(self) -> None:
         """Sends the head alone, since no body followed in the same turn of the event loop."""
@@ -229,9 +273,7 @@ class Cycle:
             end = b"" if more else b"0\r\n\r\n"
             body = b"%x\r\n%b\r\n%b" % (len(body), body, end) if body else end
         else:
-            self._left -= len(body)
-            if self._left < 0 or (self._left and not more):
-                raise RuntimeError(f"the answer's body is {'longer' if self._left < 0 else 'shorter'} than it said")
+            self._count(body, more)
         transport = self._connection.transport
         if head:
             transport.write(head + body if body else head)

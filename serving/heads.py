@@ -4,7 +4,11 @@ Clients that renew, report or create send the same head each time, but for the l
 reuses the result of parsing the first one, and also what the application has derived from it (`notes`).
 """
 
+import urllib.parse
+from collections.abc import Hashable
 from typing import Any
+
+import httptools
 
 #: Per connection.
 MOST_HEADS = 16
@@ -22,14 +26,25 @@ class Head:
         self.notes: dict[str, Any] = {}
         self.body_bytes = 0
 
+    @staticmethod
+    def of(connection: dict[str, Any], method: bytes, url: bytes, headers: list[tuple[bytes, bytes]]) -> "Head":
+        """`connection` has the rest of the scope. Raises ValueError or httptools.HttpParserError for a bad URL."""
+        raw_path, _, query = url.partition(b"?")
+        if url[:1] != b"/" or b"#" in url:
+            parsed = httptools.parse_url(url)
+            raw_path, query = parsed.path or b"/", parsed.query or b""
+        path = urllib.parse.unquote(raw_path.decode("ascii"))
+        asked = {"method": method.decode("ascii"), "path": path, "raw_path": raw_path, "query_string": query}
+        return Head({**connection, **asked, "headers": headers})
+
 
 class Heads:
     """Caches heads that come a second time: each takes some KB, and most name an object that is not asked for again."""
 
-    __slots__ = ("_known", "_seen")
+    __slots__ = ("_seen", "known")
 
     def __init__(self) -> None:
-        self._known: dict[tuple[bytes, bytes], Head] = {}
+        self.known: dict[Hashable, Head] = {}
         self._seen: list[int] = []
 
     def find(self, data: bytes) -> tuple[Head | None, int]:
@@ -40,7 +55,7 @@ class Heads:
         end = data.find(_END, 1, MOST_BYTES) + 4
         if end < 5:
             return None, 0
-        found, size = self._known.get(key := _key(data, end)), len(data) - end
+        found, size = self.known.get(key := _key(data, end)), len(data) - end
         if found is not None and found.body_bytes != size:
             if not key[1]:
                 return None, end
@@ -50,13 +65,18 @@ class Heads:
 
     def keep(self, data: bytes, end: int, head: Head) -> None:
         """`data` must be exactly one whole request, which keeps the connection open."""
-        if (mark := hash(key := _key(data, end))) not in self._seen:
+        if self.comes_again(key := _key(data, end)):
+            head.body_bytes = len(data) - end
+            self.known[key] = head
+
+    def comes_again(self, key: Hashable) -> bool:
+        """Whether an unknown head was seen lately; then there is room for it in `known`."""
+        if (mark := hash(key)) not in self._seen:
             self._seen = [mark, *self._seen][:MOST_HEADS]
-            return
-        if len(self._known) >= MOST_HEADS:
-            self._known.clear()
-        head.body_bytes = len(data) - end
-        self._known[key] = head
+            return False
+        if len(self.known) >= MOST_HEADS:
+            self.known.clear()
+        return True
 
 
 def _key(data: bytes, end: int) -> tuple[bytes, bytes]:

@@ -11,6 +11,8 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from types import MappingProxyType
@@ -24,13 +26,11 @@ from component_base.handshakes import USUAL, Handshakes
 from component_base.polling import Polling
 from component_base.tasks import spawn
 from serving import any_certificate
-from serving.protocol import ServiceProtocol, ServiceState
+from serving.protocol import KEEP_ALIVE_SECONDS, ServiceProtocol, ServiceState
 
 log = logging.getLogger(__name__)
 App = Callable[[Any, Any, Any], Awaitable[None]]
 
-#: How long idle connections stay open: longer than clients keep theirs, so that the client closes first.
-KEEP_ALIVE_SECONDS = 180
 RELOAD_SECONDS = 1.0
 #: So many new connections may wait for their turn.
 BACKLOG = 1024
@@ -62,7 +62,7 @@ class HttpServer:
         self._accepting: asyncio.Task[None] | None = None
         self.state = ServiceState(self._clock)
 
-    def protocols(self) -> Callable[[], ServiceProtocol]:
+    def protocols(self) -> Callable[[], asyncio.Protocol]:
         """A factory of protocols, each for one connection that does not come through the port."""
         config = Config(
             self._app,
@@ -106,13 +106,12 @@ class HttpServer:
         self._accepting.cancel()
         await asyncio.wait([self._accepting])
         self.state.outbox.flush()
-        connections = [c for c in self.state.connections if isinstance(c, ServiceProtocol)]
-        for connection in connections:
+        for connection in list(self.state.connections):
             connection.shutdown()
         self.state.cohorts.begin_all()
         if self.state.tasks:
             await asyncio.wait(list(self.state.tasks), timeout=grace)
-        for connection in [c for c in self.state.connections if isinstance(c, ServiceProtocol)]:
+        for connection in list(self.state.connections):
             connection.abandon()
         for writer in list(self.state.taken):
             writer.close()
@@ -139,15 +138,17 @@ class HttpsServer(HttpServer):
         by_name: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
         handshakes: Handshakes = USUAL,
         polling: Polling | None = None,
+        streams: int = 0,
     ) -> None:
         """With `client_ca_files`, clients may present a certificate, which one of these authorities must have signed.
 
         With `any_certificate` it does not fail: the application checks the issuer for every request.
         `security` is the header Strict-Transport-Security of all answers.
         `by_name` has certificates and keys for clients that ask for one of these hosts; `*.` stands for one label.
+        With `streams`, clients may choose HTTP/2, and have so many requests on one connection.
         """
         super().__init__(app, address, port, clock=clock)
-        self._reuse_port = reuse_port
+        self._reuse_port, self._streams = reuse_port, streams
         self.state.polling = polling
         if security:
             self.state.more = (b"strict-transport-security: " + security.encode(),)
@@ -159,6 +160,15 @@ class HttpsServer(HttpServer):
         self._current: dict[str, ssl.SSLContext] = {}
         self._seen: tuple[float, ...] = ()
         self._looked = 0.0
+
+    def protocols(self) -> Callable[[], asyncio.Protocol]:
+        if not self._streams:
+            return super().protocols()
+        from serving.http2 import Http2Protocol  # only the apiserver has use for it
+
+        return partial(
+            _ChosenProtocol, super().protocols(), partial(Http2Protocol, self._app, self.state, self._streams)
+        )
 
     def ssl_context(self) -> ssl.SSLContext:
         """The context to listen with; for each handshake it switches to a context made from the present files."""
@@ -192,7 +202,7 @@ class HttpsServer(HttpServer):
     def _build(self, certificate: Path, key: Path) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         self._handshakes.limit(context)
-        context.set_alpn_protocols(["http/1.1"])
+        context.set_alpn_protocols(["h2", "http/1.1"] if self._streams else ["http/1.1"])
         # One session ticket, as Go sends: each one costs a fifth of a handshake with client certificates. With none,
         # clients that wait for an acknowledgement before they write again (no TCP_NODELAY) would lose 40 ms.
         context.num_tickets = 1
@@ -204,6 +214,19 @@ class HttpsServer(HttpServer):
             if self._any_certificate:
                 any_certificate.accept(context, self._client_ca_files)
         return context
+
+
+@dataclass
+class _ChosenProtocol(asyncio.Protocol):
+    """Makes way for the protocol that the handshake has agreed on (ALPN, RFC 7301)."""
+
+    http1: Callable[[], asyncio.Protocol]
+    http2: Callable[[], asyncio.Protocol]
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        is_second = transport.get_extra_info("ssl_object").selected_alpn_protocol() == "h2"
+        transport.set_protocol(chosen := self.http2() if is_second else self.http1())
+        chosen.connection_made(transport)
 
 
 async def _accept(listener: socket.socket, protocols: Callable[[], Any], tls: ssl.SSLContext | None) -> None:

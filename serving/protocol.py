@@ -12,7 +12,6 @@
 
 import asyncio
 import email.utils
-import urllib.parse
 from collections import deque
 from functools import partial
 from itertools import chain
@@ -21,15 +20,15 @@ from weakref import WeakSet
 
 import httptools
 from uvicorn.config import Config
-from uvicorn.protocols.http.flow_control import HIGH_WATER_LIMIT
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
+from uvicorn.protocols.utils import get_local_addr, get_remote_addr, is_ssl
 from uvicorn.server import ServerState
 
 from component_base import issuers
 from component_base.clock import Clock
 from component_base.polling import Polling
 from serving.cohorts import Cohorts
-from serving.cycle import Cycle
+from serving.cycle import App, Cycle, Http1Cycle
 from serving.heads import Head, Heads
 from serving.outbox import Outbox
 
@@ -37,6 +36,8 @@ from serving.outbox import Outbox
 MAX_HEAD_BYTES = 1024 * 1024
 #: Seconds for a request head to arrive, upstream's ReadHeaderTimeout.
 HEAD_SECONDS = 32.0
+#: How long idle connections stay open: longer than clients keep theirs, so that the client closes first.
+KEEP_ALIVE_SECONDS = 180
 #: After an early answer (413, 431), the rest of the request is read and dropped for this long: closing a connection
 #: with unread bytes resets it, and the reset can destroy the answer before the client has read it (RFC 9112, 9.6).
 LINGER_SECONDS = 5.0
@@ -47,6 +48,9 @@ _ASGI = {"version": "3.0", "spec_version": "2.3"}
 
 class ServiceState(ServerState):
     """Shared by all connections of one server."""
+
+    #: Each can `shutdown` and `abandon`.
+    connections: set[Any]
 
     def __init__(self, clock: Clock) -> None:
         super().__init__()
@@ -71,6 +75,45 @@ class ServiceState(ServerState):
             date = email.utils.formatdate(second, usegmt=True).encode()
             self._standing = b"date: " + date, *self.more
         return self._standing
+
+    def sends_away(self) -> bool:
+        """Counts a request; True if its client has to connect anew afterwards."""
+        self.leaving = self.leaving % 1 + self.leaving_chance
+        return self.leaving >= 1
+
+    def start(self, connection: object, cycle: Cycle, app: App, loop: asyncio.AbstractEventLoop) -> None:
+        """Runs a request, at once or with the next cohort."""
+        if self.polling is not None:
+            self.polling.asked(connection, not self.outbox.unanswered)
+        self.outbox.unanswered += 1
+        self.cohorts.add(partial(self._begin, cycle, app, loop), self.outbox.unanswered, cycle.scope)
+
+    def _begin(self, cycle: Cycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
+        cycle.cohort = cohort
+        cycle.task = loop.create_task(cycle.run(app))
+        self.tasks.add(cycle.task)
+
+    def answered(self, cycle: Cycle) -> None:
+        """Called when the answer begins, or when there is none."""
+        self.outbox.unanswered -= 1
+        if cycle.cohort:
+            self.cohorts.answered(cycle.cohort)
+
+
+def about(transport: asyncio.Transport) -> dict[str, Any]:
+    """The part of ASGI's scope that all requests of a connection share."""
+    client, tls = get_remote_addr(transport), transport.get_extra_info("ssl_object")
+    certificate = tls.getpeercert(binary_form=True) if tls is not None else None
+    chain = issuers.sent(tls)[1:] if certificate is not None else ()
+    return {
+        "type": "http",
+        "asgi": _ASGI,
+        "server": get_local_addr(transport),
+        "client": client and (client[0].removeprefix("::ffff:"), client[1]),  # IPv4 at a port for both families
+        "scheme": "https" if is_ssl(transport) else "http",
+        "root_path": "",
+        "extensions": {"skiff.tls": {"client_certificate": certificate, "client_chain": chain}},
+    }
 
 
 class Upgrade:
@@ -100,7 +143,7 @@ class ServiceProtocol(HttpToolsProtocol):
         super().__init__(config, server_state, app_state, _loop)
         self.state = server_state
         self.outbox = server_state.outbox
-        self._extensions: dict[str, Any] = {}
+        self._about: dict[str, Any] = {}
         self._url = b""
         #: The request whose turn it is. `cycle` is the last one that has arrived, and may wait in `pipeline`.
         self._running: Cycle | None = None
@@ -124,12 +167,7 @@ class ServiceProtocol(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
-        if self.client is not None:  # ports for both IP families show clients of IPv4 like this
-            self.client = (self.client[0].removeprefix("::ffff:"), self.client[1])
-        ssl_object = transport.get_extra_info("ssl_object")
-        certificate = ssl_object.getpeercert(binary_form=True) if ssl_object is not None else None
-        chain = issuers.sent(ssl_object)[1:] if certificate is not None else ()
-        self._extensions = {"skiff.tls": {"client_certificate": certificate, "client_chain": chain}}
+        self._about = about(transport)
         self._watch_head()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -160,7 +198,7 @@ class ServiceProtocol(HttpToolsProtocol):
             known, end = self._heads.find(data)
             if known is not None:
                 # Starts a whole request whose head was seen before.
-                cycle = self._cycle(known, self._extensions.copy(), True, False)
+                cycle = self._cycle(known, self._about["extensions"].copy(), True, False)
                 cycle.body, cycle.more_body = data[end:], False
                 cycle.wake()
                 self._take(cycle)
@@ -253,8 +291,9 @@ class ServiceProtocol(HttpToolsProtocol):
             name == b"expect" and value.lower() == b"100-continue" for name, value in self.headers
         )
         keep_alive = version != "1.0" and self.parser.should_keep_alive()
-        head = Head(self._scope(version))
-        extensions = self._extensions.copy()
+        head = Head.of(self._about, self.parser.get_method(), self._url, self.headers)
+        head.scope["http_version"] = version
+        extensions = self._about["extensions"].copy()
         if upgrade := self._get_upgrade() if self.parser.should_upgrade() else None:
             extensions["skiff.upgrade"] = Upgrade(self, upgrade.decode("latin-1"))
             keep_alive = False  # the parser stops reading HTTP here, whatever the answer will be
@@ -264,12 +303,11 @@ class ServiceProtocol(HttpToolsProtocol):
         self._take(self._cycle(head, extensions, keep_alive, expects))
 
     def _cycle(self, head: Head, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool) -> Cycle:
-        self.state.leaving += self.state.leaving_chance
-        if self.state.leaving >= 1:
-            self.state.leaving, keep_alive = 0.0, False
+        if self.state.leaving_chance and self.state.sends_away():
+            keep_alive = False
         scope = head.scope.copy()
         scope["extensions"] = extensions
-        cycle = Cycle(self, scope, keep_alive, expects_continue)
+        cycle = Http1Cycle(self, scope, keep_alive, expects_continue)
         extensions["skiff.answer"], extensions["skiff.notes"] = cycle, head.notes
         return cycle
 
@@ -281,52 +319,14 @@ class ServiceProtocol(HttpToolsProtocol):
             self.flow.pause_reading()
             self.pipeline.appendleft(cycle)
 
-    def _scope(self, version: str) -> dict[str, Any]:
-        raw_path, query = _split(self._url)
-        path = raw_path.decode("ascii")
-        return {
-            "type": "http",
-            "asgi": _ASGI,
-            "http_version": version,
-            "server": self.server,
-            "client": self.client,
-            "scheme": self.scheme,
-            "root_path": "",
-            "headers": self.headers,
-            "method": self.parser.get_method().decode("ascii"),
-            "path": urllib.parse.unquote(path) if "%" in path else path,
-            "raw_path": raw_path,
-            "query_string": query,
-        }
-
     def _start(self, cycle: Cycle) -> None:
         self._running = cycle
-        if self.state.polling is not None:
-            self.state.polling.asked(self, not self.outbox.unanswered)
-        self.outbox.unanswered += 1
-        self.state.cohorts.add(partial(self._begin, cycle), self.outbox.unanswered, cycle.scope)
-
-    def _begin(self, cycle: Cycle, cohort: int) -> None:
-        cycle.cohort = cohort
-        cycle.task = self.loop.create_task(cycle.run(self.app))
-        self.tasks.add(cycle.task)
-
-    def answered(self, cycle: Cycle) -> None:
-        """Called when the answer begins, or when there is none."""
-        self.outbox.unanswered -= 1
-        if cycle.cohort:
-            self.state.cohorts.answered(cycle.cohort)
+        self.state.start(self, cycle, self.app, self.loop)
 
     def on_body(self, body: bytes) -> None:
         self._head_bytes = 0
-        cycle = self.cycle
-        if cycle is None or cycle.response_complete:
-            return
-        cycle.body = cycle.body or bytearray()  # bytes would be copied for each of many small pieces
-        cycle.body += body
-        if len(cycle.body) > HIGH_WATER_LIMIT:
+        if self.cycle is not None and self.cycle.add(body):
             self.flow.pause_reading()
-        cycle.wake()
 
     def on_message_complete(self) -> None:
         self._is_between, self._head_bytes = True, 0
@@ -404,12 +404,3 @@ class ServiceProtocol(HttpToolsProtocol):
         """Called when the server stops: cancels the connection's requests without an answer."""
         self._cancel_requests()
         self.transport.close()
-
-
-def _split(url: bytes) -> tuple[bytes, bytes]:
-    """Splits a URL into path and query."""
-    if url[:1] == b"/" and b"#" not in url:
-        path, _, query = url.partition(b"?")
-        return path, query
-    parsed = httptools.parse_url(url)
-    return parsed.path, parsed.query or b""

@@ -12,10 +12,10 @@ from component_base.handshakes import Handshakes, parse_suites
 from serving.version import VERSION
 
 _SWITCHES = """\
-contention-profiling disable-http2-serving log-json-split-stream log-text-split-stream permit-address-sharing
+contention-profiling log-json-split-stream log-text-split-stream permit-address-sharing
 permit-port-sharing profiling"""
 _TEXTS = """\
-allow-metric-labels allow-metric-labels-manifest disabled-metrics http2-max-streams-per-connection log-flush-frequency
+allow-metric-labels allow-metric-labels-manifest disabled-metrics log-flush-frequency
 log-json-info-buffer-size log-text-info-buffer-size min-compatibility-version show-hidden-metrics-for-version
 vmodule"""
 _TLS = dict.fromkeys(("", "VersionTLS10", "VersionTLS11", "VersionTLS12"), TLSVersion.TLSv1_2)
@@ -31,6 +31,10 @@ def declare(flags: FlagSet, more_switches: str = "", more_texts: str = "") -> No
     flags.add(Flag("tls-cipher-suites", (), which, "strings", parse_suites, repeated=True))
     which = "not supported: OpenSSL takes `Groups` from the file that OPENSSL_CONF names"
     flags.add(Flag("tls-curve-preferences", "", which, "ints", _no_curves))
+    flags.boolean("disable-http2-serving", False, "the apiserver speaks only HTTP/1.1, as the other services do")
+    flags.integer(
+        "http2-max-streams-per-connection", 0, "requests that a client may have on one connection (0: 100)", 0
+    )
     which = "features to switch on or off; most have no effect here"
     flags.switches("feature-gates", which, known=lambda: orjson.loads(definitions.data("features.json")))
     flags.add(Flag("version", False, "prints the version and ends; v1.37.0-NAME: reports this", "bool", _version))
@@ -42,6 +46,11 @@ def declare(flags: FlagSet, more_switches: str = "", more_texts: str = "") -> No
 
 def handshakes(values: Values) -> Handshakes:
     return Handshakes(_TLS[values["tls-min-version"]], suites=values["tls-cipher-suites"])
+
+
+def streams(values: Values) -> int:
+    """As `HttpsServer` takes them."""
+    return 0 if values["disable-http2-serving"] else values["http2-max-streams-per-connection"] or 100
 
 
 def _no_curves(text: str) -> str:

@@ -4,6 +4,7 @@ Clients outside the process use TLS and client certificates. The services inside
 and tokens that are created for this process.
 """
 
+import asyncio
 import gc
 import ssl
 from collections.abc import Callable, Collection
@@ -29,7 +30,6 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from kubeclient.views import Meta
 from serving.host import App, HttpServer, HttpsServer
-from serving.protocol import ServiceProtocol
 from solo import kept as keeping
 from solo.door import Door
 from solo.kept import Kept
@@ -217,7 +217,7 @@ class PreparedServer(HttpsServer):
     def connections(self) -> Collection[Any]:
         return self.state.connections
 
-    def protocols(self) -> Callable[[], ServiceProtocol]:
+    def protocols(self) -> Callable[[], asyncio.Protocol]:
         return self._prepared[0]
 
     def ssl_context(self) -> ssl.SSLContext:

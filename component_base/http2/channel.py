@@ -26,6 +26,7 @@ from component_base.http2.connection import (
     END_STREAM,
     ENHANCE_YOUR_CALM,
     HEADERS,
+    MAX_STREAM_ID,
     MOST_IN_WHOLE,
     PREFACE,
     REFUSED_STREAM,
@@ -48,7 +49,6 @@ _CONNECT_SECONDS: Final = 10.0
 _IDLE_SECONDS: Final = 7200.0
 #: For so long after a failed attempt to connect, new calls fail with the same error.
 _RETRY_SECONDS: Final = 0.1
-_LAST_STREAM: Final = 2**31 - 1
 _MOST_LIMITS: Final = 64
 #: gRPC has eight digits for the timeout.
 _MOST_SECONDS: Final = 99_999_999
@@ -120,7 +120,7 @@ class _Method(NamedTuple):
 
 class _ClientConnection(Http2Connection):
     def __init__(self, keepalive_seconds: float) -> None:
-        super().__init__(_LAST_STREAM, Keepalive(keepalive_seconds, asks_when_idle=False))
+        super().__init__(MAX_STREAM_ID, Keepalive(keepalive_seconds, asks_when_idle=False))
         self._next_id = 1
         self._limits: dict[float, Deadlines[_Call]] = {}
         self.is_leaving = False
@@ -135,7 +135,7 @@ class _ClientConnection(Http2Connection):
 
     @property
     def is_usable(self) -> bool:
-        return not (self.is_closed or self.is_leaving or self._next_id >= _LAST_STREAM)
+        return not (self.is_closed or self.is_leaving or self._next_id >= MAX_STREAM_ID)
 
     def open(self, payload: bytes, kind: int = HEADERS) -> tuple[_Call, bytes]:
         """Makes a new call, and the frame that begins it."""

@@ -26,13 +26,16 @@ END_HEADERS: Final = 4
 PADDED: Final = 8
 HAS_PRIORITY: Final = 32
 NO_ERROR, PROTOCOL_ERROR, INTERNAL_ERROR, FLOW_CONTROL_ERROR = 0, 1, 2, 3
+STREAM_CLOSED: Final = 5
 FRAME_SIZE_ERROR: Final = 6
 REFUSED_STREAM: Final = 7
 CANCEL: Final = 8
 COMPRESSION_ERROR: Final = 9
 ENHANCE_YOUR_CALM: Final = 11
+MAX_CONCURRENT_STREAMS: Final = 3
 _INITIAL_WINDOW_SIZE: Final = 4
 _MAX_FRAME_SIZE: Final = 5
+MAX_HEADER_LIST_SIZE: Final = 6
 #: Says that this end takes WHOLE. Others ignore the setting, as RFC 9113 demands.
 _TAKES_WHOLE: Final = 0xF0F0
 _DEFAULT_FRAME: Final = 16384
@@ -42,6 +45,9 @@ _DEFAULT_WINDOW: Final = 65535
 _STREAM_WINDOW: Final = 4 * 1024 * 1024
 _CONNECTION_WINDOW: Final = 64 * 1024 * 1024
 _MAX_WINDOW: Final = 2**31 - 1
+MAX_STREAM_ID: Final = 2**31 - 1
+#: Frames that have one size only.
+_SIZES: Final = {PRIORITY: 5, RST_STREAM: 4, PING: 8, WINDOW_UPDATE: 4}
 _HEAD: Final = struct.Struct(">BHBBI")
 _MESSAGE_HEAD: Final = struct.Struct(">BHBBIBI").pack
 _SETTING: Final = struct.Struct(">HI")
@@ -71,7 +77,9 @@ def _unpadded(payload: bytes) -> bytes:
 class Http2Stream:
     """One call. Its messages arrive in `messages`; once `ended` is set, no more follow."""
 
-    __slots__ = ("_arrival", "body", "ended", "id", "messages", "room", "tail", "uncredited", "unsent", "window")
+    __slots__ = (
+        "_arrival", "begun", "ended", "id", "is_held", "messages", "room", "tail", "uncredited", "unsent", "window",
+    )  # fmt: skip
 
     #: Whether the body is plain bytes instead of gRPC messages.
     is_plain = False
@@ -79,10 +87,13 @@ class Http2Stream:
     def __init__(self, stream_id: int, window: int) -> None:
         self.id = stream_id
         self.window = window
-        self.body = bytearray()
+        #: What has arrived of the next message.
+        self.begun = bytearray()
         self.messages: deque[bytes] = deque()
         self.ended = False
         self.uncredited = 0
+        #: Whether the reader of a plain stream has enough to do.
+        self.is_held = False
         self.unsent: deque[memoryview] = deque()
         self.tail = b""
         self.room: asyncio.Event | None = None
@@ -110,15 +121,26 @@ class Http2Stream:
 class Http2Connection(asyncio.Protocol):
     """Subclasses implement callbacks for headers, messages and resets, and send with `write` and `send_message`."""
 
-    def __init__(self, max_message_bytes: int, keepalive: Keepalive) -> None:
+    def __init__(
+        self,
+        max_message_bytes: int,
+        keepalive: Keepalive,
+        window: int = _STREAM_WINDOW,
+        decoder: HeaderDecoder | None = None,
+    ) -> None:
+        """`window`: so many bytes of each stream, and of a header block, may arrive before they are read."""
         self._loop = asyncio.get_running_loop()
-        self._max_message = max_message_bytes
+        self._max_message, self._stream_window = max_message_bytes, window
+        #: What this end tells its peer, besides sizes of frames and windows.
+        self.settings = {_TAKES_WHOLE: 1}
+        #: So many streams may be open at the peer.
+        self.most_streams = MAX_STREAM_ID
         self.pings = Pings(keepalive, self._loop)
         self.transport: asyncio.Transport
         self.streams: dict[int, Any] = {}
         self.is_closed = False
         self._buffer = b""
-        self._decoder = HeaderDecoder()
+        self._decoder = decoder or HeaderDecoder()
         self._block: tuple[int, int, bytearray] | None = None
         self._out: list[bytes] = []
         self._out_bytes = 0
@@ -162,8 +184,8 @@ class Http2Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.Transport, transport)
         self.transport.set_write_buffer_limits(high=1 << 20)
-        settings = _SETTING.pack(_INITIAL_WINDOW_SIZE, _STREAM_WINDOW) + _SETTING.pack(_MAX_FRAME_SIZE, _LARGEST_FRAME)
-        settings += _SETTING.pack(_TAKES_WHOLE, 1)
+        told = {_INITIAL_WINDOW_SIZE: self._stream_window, _MAX_FRAME_SIZE: _LARGEST_FRAME} | self.settings
+        settings = b"".join([_SETTING.pack(name, value) for name, value in told.items()])
         more = (_CONNECTION_WINDOW - _DEFAULT_WINDOW).to_bytes(4, "big")
         self.write(frame(SETTINGS, 0, 0, settings) + frame(WINDOW_UPDATE, 0, 0, more))
         self.pings.start(self)
@@ -193,7 +215,7 @@ class Http2Connection(asyncio.Protocol):
         buffer = self._buffer + data if self._buffer else data
         position, end = 0, len(buffer)
         try:
-            while end - position >= 9:
+            while end - position >= 9 and not self.is_closed:
                 high, size, kind, flags, stream_id = _HEAD.unpack_from(buffer, position)
                 if high:
                     size += high << 16
@@ -214,10 +236,14 @@ class Http2Connection(asyncio.Protocol):
 
     def fail(self, fault: ConnectionFault) -> None:
         log.info("ending an HTTP/2 connection: %s", fault)
-        self.write(
-            frame(GOAWAY, 0, 0, self._last_id.to_bytes(4, "big") + fault.code.to_bytes(4, "big") + str(fault).encode())
-        )
+        self.go_away(self._last_id, fault.code, str(fault))
         self.close()
+
+    def go_away(self, last_id: int | None = None, code: int = NO_ERROR, text: str = "") -> None:
+        """Tells the peer to begin no more streams. Those after `last_id`, or after the present ones, are not served."""
+        if not self.is_closed:
+            numbers = struct.pack(">II", self._last_id if last_id is None else last_id, code)
+            self.write(frame(GOAWAY, 0, 0, numbers + text.encode()))
 
     def close(self) -> None:
         self.flush()
@@ -229,6 +255,8 @@ class Http2Connection(asyncio.Protocol):
     def _frame(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if self._block is not None and (kind != CONTINUATION or stream_id != self._block[0]):
             raise ConnectionFault(PROTOCOL_ERROR, "a header block was interrupted")
+        if kind <= CONTINUATION and kind != WINDOW_UPDATE and (kind in (SETTINGS, PING, GOAWAY)) != (stream_id == 0):
+            raise ConnectionFault(PROTOCOL_ERROR, "a frame for the connection names a stream, or the other way round")
         if kind == DATA:
             self._data(flags, stream_id, payload)
         elif kind == HEADERS:
@@ -242,7 +270,13 @@ class Http2Connection(asyncio.Protocol):
                 self._block = (stream_id, flags, bytearray(payload))
         elif kind == WHOLE:
             self.on_whole(stream_id, payload)
-        elif kind == WINDOW_UPDATE:
+        else:
+            self._control(kind, flags, stream_id, payload)
+
+    def _control(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
+        if len(payload) != _SIZES.get(kind, len(payload)) or (kind == SETTINGS and len(payload) % 6):
+            raise ConnectionFault(FRAME_SIZE_ERROR, "a frame has not the size of its kind")
+        if kind == WINDOW_UPDATE:
             self._window_update(stream_id, payload)
         elif kind == PING:
             if not flags & ACK:
@@ -275,7 +309,7 @@ class Http2Connection(asyncio.Protocol):
             raise ConnectionFault(PROTOCOL_ERROR, "a continuation of nothing")
         stream_id, first_flags, block = self._block
         block += payload
-        if len(block) > _STREAM_WINDOW:
+        if len(block) > self._stream_window:
             raise ConnectionFault(ENHANCE_YOUR_CALM, "a header block is too large")
         if flags & END_HEADERS:
             self._block = None
@@ -294,7 +328,7 @@ class Http2Connection(asyncio.Protocol):
             payload = _unpadded(payload)
         if size:
             stream.uncredited += size
-            if stream.uncredited > _STREAM_WINDOW:
+            if stream.uncredited > self._stream_window:
                 raise ConnectionFault(FLOW_CONTROL_ERROR, "more was sent than the window allows")
             if stream.is_plain:
                 self.on_bytes(stream, payload)
@@ -307,10 +341,10 @@ class Http2Connection(asyncio.Protocol):
 
     def _take(self, stream: Http2Stream, payload: bytes) -> None:
         """Splits the stream's bytes into messages: a flag for compression, a length, the message."""
-        if not stream.body and len(payload) >= 5 and int.from_bytes(payload[1:5], "big") == len(payload) - 5:
+        if not stream.begun and len(payload) >= 5 and int.from_bytes(payload[1:5], "big") == len(payload) - 5:
             self._message(stream, payload[0], payload[5:])
             return
-        body = stream.body
+        body = stream.begun
         body += payload
         while len(body) >= 5:
             size = int.from_bytes(body[1:5], "big")
@@ -330,7 +364,8 @@ class Http2Connection(asyncio.Protocol):
 
     def credit(self, stream: Http2Stream) -> None:
         """Allows the peer to send more, unless the reader is far behind."""
-        if stream.uncredited > _STREAM_WINDOW // 2 and len(stream.messages) < 16 and not stream.ended:
+        is_due = stream.uncredited > self._stream_window // 2
+        if is_due and len(stream.messages) < 16 and not stream.is_held and not stream.ended:
             self.write(frame(WINDOW_UPDATE, 0, stream.id, stream.uncredited.to_bytes(4, "big")))
             stream.uncredited = 0
 
@@ -353,9 +388,11 @@ class Http2Connection(asyncio.Protocol):
     def _settings(self, payload: bytes) -> None:
         # The peer applies the new sizes from this acknowledgement on, so it comes before what uses them.
         self.write(frame(SETTINGS, ACK, 0))
-        for name, size in _SETTING.iter_unpack(payload[: len(payload) // 6 * 6]):
+        for name, size in dict(_SETTING.iter_unpack(payload)).items():
             if name == _MAX_FRAME_SIZE:
                 self._max_frame = min(max(size, _DEFAULT_FRAME), _LARGEST_FRAME)
+            elif name == MAX_CONCURRENT_STREAMS:
+                self.most_streams = max(1, size)
             elif name == _TAKES_WHOLE:
                 self.takes_whole = True
             elif name == _INITIAL_WINDOW_SIZE:
@@ -428,12 +465,21 @@ class Http2Connection(asyncio.Protocol):
         for stream in list(self._blocked.values()):
             self._pump(stream)
 
-    def send_bytes(self, stream: Http2Stream, data: bytes) -> None:
-        """Sends plain bytes on a plain stream."""
+    def send_headers(self, stream_id: int, block: bytes, ends: bool) -> None:
+        kind, flags = HEADERS, END_STREAM if ends else 0
+        while len(block) > self._max_frame:
+            self.write(frame(kind, flags, stream_id, block[: self._max_frame]))
+            kind, flags, block = CONTINUATION, 0, block[self._max_frame :]
+        self.write(frame(kind, flags | END_HEADERS, stream_id, block))
+
+    def send_bytes(self, stream: Http2Stream, data: bytes, ends: bool = False) -> None:
+        """Sends plain bytes on a plain stream. `ends` closes our side of it."""
         if data:
             stream.unsent.append(memoryview(data))
             self._blocked[stream.id] = stream
-            self._pump(stream)
+        if ends:
+            stream.tail = frame(DATA, END_STREAM, stream.id)
+        self._pump(stream)
 
     def send_after(self, stream: Http2Stream, frames: bytes) -> None:
         """Sends frames that must not overtake the stream's messages."""

@@ -1,4 +1,4 @@
-"""HPACK (RFC 7541), as far as gRPC needs it: decodes every valid block; encodes without the dynamic table.
+"""HPACK (RFC 7541): decodes every valid block; encodes without the dynamic table.
 
 A client sends the same block with each call of a method, so decoded blocks are kept until the dynamic table changes.
 The library's own decoder copies the rest of a block for every header in it: one of 2 MB would take minutes.
@@ -9,8 +9,9 @@ from typing import Final
 
 from hpack.exceptions import HPACKError
 from hpack.hpack import encode_integer
-from hpack.huffman_table import decode_huffman
 from hpack.table import HeaderTable
+
+from component_base.http2 import huffman
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -18,6 +19,7 @@ _STATIC: Final = tuple(
     (bytes(name).decode("latin-1"), bytes(value).decode("latin-1")) for name, value in HeaderTable.STATIC_TABLE
 )
 _STATIC_SIZE: Final = len(_STATIC)
+_BYTES: Final = [bytes([number]) for number in range(256)]
 _ENTRY_OVERHEAD: Final = 32
 _TABLE_BYTES: Final = 4096
 _CACHED_BLOCKS: Final = 128
@@ -36,7 +38,8 @@ class HeaderError(Exception):
 class HeaderDecoder:
     """Decodes the headers of one direction of one connection."""
 
-    def __init__(self) -> None:
+    def __init__(self, most_bytes: int = MAX_HEADER_BYTES, cached_blocks: int = _CACHED_BLOCKS) -> None:
+        self._most_bytes, self._cached_blocks = most_bytes, cached_blocks
         self._dynamic: deque[tuple[str, str]] = deque()
         self._size = 0
         self._limit = _TABLE_BYTES
@@ -46,13 +49,13 @@ class HeaderDecoder:
         found = self._known.get(block)
         if found is not None:
             return found
-        changes_before = self._changes = 0
+        self._changes = 0
         try:
             headers = self._decode(block)
         except (IndexError, ValueError, HPACKError) as error:
             raise HeaderError(f"malformed header block: {error}") from None
-        if self._changes == changes_before and headers[-1:] != (CUT,):
-            if len(self._known) >= _CACHED_BLOCKS:
+        if self._cached_blocks and not self._changes and headers[-1:] != (CUT,):
+            if len(self._known) >= self._cached_blocks:
                 self._known.clear()
             self._known[block] = headers
         return headers
@@ -83,7 +86,7 @@ class HeaderDecoder:
             if total > _HOPELESS_BYTES:
                 raise ValueError("headers are too large")
             headers.append(header)
-        if total > MAX_HEADER_BYTES:  # the trouble of one call: all others still need the table that follows from it
+        if total > self._most_bytes:  # the trouble of one call: all others still need the table that follows from it
             return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), CUT)
         return tuple(headers)
 
@@ -136,7 +139,7 @@ def _string(block: bytes, position: int) -> tuple[str, int]:
     if end > len(block):
         raise ValueError("a string goes beyond the block")
     raw = block[position:end]
-    return (bytes(decode_huffman(raw)) if is_huffman else raw).decode("latin-1"), end
+    return (huffman.decode(raw) if is_huffman else raw).decode("latin-1"), end
 
 
 def encode(headers: Headers) -> bytes:
@@ -150,12 +153,22 @@ def encode(headers: Headers) -> bytes:
     return bytes(out)
 
 
+def encode_fields(fields: list[tuple[bytes, bytes]]) -> bytes:
+    """Quicker than `encode`, for blocks that are sent once. Each says that we use no table: some peers allow none."""
+    parts = [b"\x20"]
+    for name, value in fields:
+        parts += (b"\0", _length(len(name), 0), name, _length(len(value), 0), value)
+    return b"".join(parts)
+
+
 def _text(text: str) -> bytes:
     raw = text.encode("latin-1")
     return _length(len(raw), 0) + raw
 
 
 def _length(value: int, flags: int) -> bytes:
+    if value < 127:
+        return _BYTES[value | flags]
     written = encode_integer(value, 7)
     written[0] |= flags
     return bytes(written)

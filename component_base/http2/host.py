@@ -26,7 +26,6 @@ from component_base.http2.connection import (
     END_HEADERS,
     END_STREAM,
     ENHANCE_YOUR_CALM,
-    GOAWAY,
     HEADERS,
     MOST_IN_WHOLE,
     NO_ERROR,
@@ -219,8 +218,8 @@ class ServerConnection(Http2Connection):
             self.finish(call, Code.INTERNAL, "the request is missing")
 
     def on_bytes(self, exchange: Exchange, payload: bytes) -> None:
-        exchange.body += payload
-        if len(exchange.body) > 2 * self._max_message:
+        exchange.begun += payload
+        if len(exchange.begun) > 2 * self._max_message:
             self.reset(exchange, ENHANCE_YOUR_CALM)
 
     def _begin(self, call: ServerCall, begin: Begin, message: bytes) -> bool:
@@ -388,10 +387,6 @@ class ServerConnection(Http2Connection):
     async def _forget_when_sent(self, call: ServerCall) -> None:
         await self.drained(call)
         self.streams.pop(call.id, None)
-
-    def go_away(self) -> None:
-        if not self.is_closed:
-            self.write(frame(GOAWAY, 0, 0, self._last_id.to_bytes(4, "big") + NO_ERROR.to_bytes(4, "big")))
 
     def cancel_calls(self) -> None:
         for call in list(self.streams.values()):

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import httptools
 
 from component_base.http2 import headers as hpack
-from component_base.http2.connection import DATA, END_HEADERS, END_STREAM, HEADERS, Http2Stream, frame
+from component_base.http2.connection import Http2Stream
 from component_base.http2.headers import Headers
 from component_base.http2.streaming import parts_of
 from component_base.tasks import spawn
@@ -101,15 +101,15 @@ class Exchange(Http2Stream):
     async def _answer(self, connection: "ServerConnection", serve: ServePlain) -> None:
         told = dict(self._headers)
         method = told.get(":method", "")
-        response = await _served(serve, _request(connection, method, told.get(":path", ""), told, bytes(self.body)))
+        response = await _served(serve, _request(connection, method, told.get(":path", ""), told, bytes(self.begun)))
         lines = ((":status", str(response.status)), ("content-type", response.content_type))
         more = tuple((name.lower(), value) for name, value in response.headers)
-        connection.write(frame(HEADERS, END_HEADERS, self.id, hpack.encode(lines + more)))
+        connection.send_headers(self.id, hpack.encode(lines + more), False)
         async with aclosing(parts_of(response.body, method)) as parts:
             async for part in parts:
                 connection.send_bytes(self, part)
                 await connection.drained(self)
-        connection.write(frame(DATA, END_STREAM, self.id))
+        connection.send_bytes(self, b"", ends=True)
         connection.streams.pop(self.id, None)
 
 

@@ -40,6 +40,9 @@ HOT = {
     "etcd_raft/store/mvcc": ("keyspace", "loading", "reading", "shelving", "swap", "transaction", "watching", "wire"),
     "etcd_raft/transport": ("outgoing", "wire"),
     "etcd_raft/wal": ("log", "records"),
+    # Interpreted classes cannot extend compiled ones.
+    "kubeclient": ("streams",),
+    "serving": ("http2",),
 }
 #: This file counts as a source in a checkout, since it has the list of modules.
 LIST = "deploy/setup/compile_modules.py"

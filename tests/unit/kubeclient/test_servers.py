@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Callable
 from contextlib import suppress
 from pathlib import Path
+from typing import Any
 
 import httpx
 import pytest
@@ -282,14 +283,19 @@ async def test_a_request_that_still_connects_when_its_server_is_left_goes_to_the
 
 @pytest.fixture
 def full(monkeypatch: pytest.MonkeyPatch) -> set[str]:
-    """The servers at which new connections time out."""
+    """The servers at which new connections time out. A watch needs one, as before HTTP/2 is there."""
     found, connect = set[str](), Connections._connect
 
-    async def attempt(connections: Connections) -> object:
+    async def attempt(connections: Connections, *how: Any) -> object:
         if f"http://127.0.0.1:{connections._port}" in found:
             raise httpx.ConnectTimeout("no answer")
-        return await connect(connections)
+        return await connect(connections, *how)
 
+    async def shared(connections: Connections, target: str, *_: object) -> None:
+        if "watch" in target and f"http://127.0.0.1:{connections._port}" in found:
+            await attempt(connections)
+
+    monkeypatch.setattr(Connections, "_get_shared", shared)
     monkeypatch.setattr(Connections, "_connect", attempt)
     return found
 
@@ -304,7 +310,7 @@ async def test_connections_to_a_crowded_server_are_kept(full: set[str], others: 
         full.remove(url)
         assert await ask(servers) == b"ok"
         full.add(url)
-        with pytest.raises(httpx.ConnectTimeout):  # it leaves the only connection to Leases
+        with pytest.raises(httpx.ConnectTimeout):
             await servers.send("GET", "/pods?watch=true", {}, None, None)
         assert (await ask(servers, "PUT"), served.connections) == (b"ok", 1)
         await servers.close()

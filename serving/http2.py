@@ -1,0 +1,218 @@
+"""HTTP/2 (RFC 9113) for an ASGI application: all watches of a client share one connection (decision 31).
+
+Requests have the extensions that `serving/protocol.py` describes, but none can be upgraded: clients open a connection
+with HTTP/1.1 for that. This module may be compiled, since it extends classes that are.
+"""
+
+import asyncio
+from typing import Any, Final
+
+from component_base.http2.connection import (
+    MAX_CONCURRENT_STREAMS,
+    MAX_HEADER_LIST_SIZE,
+    MAX_STREAM_ID,
+    NO_ERROR,
+    PREFACE,
+    PROTOCOL_ERROR,
+    REFUSED_STREAM,
+    STREAM_CLOSED,
+    ConnectionFault,
+    Http2Connection,
+    Http2Stream,
+)
+from component_base.http2.headers import CUT, HeaderDecoder, Headers
+from component_base.http2.pings import Keepalive
+from serving.cycle import App
+from serving.heads import Heads
+from serving.http2_cycle import Http2Cycle, Malformed, scope_of
+from serving.protocol import HEAD_SECONDS, KEEP_ALIVE_SECONDS, ServiceState, about
+
+#: Of a request's head, and of what a client may send of a body before it is read. Upstream has the same window.
+MOST_BYTES: Final = 256 * 1024
+#: Bodies wait while the socket is full, so only a client that asks on without reading gets so far.
+_MOST_UNREAD_BYTES: Final = 2 * 1024 * 1024
+#: A request that the client has reset may run on. As upstream, all together may be so many times the open ones.
+_MOST_RUNNING: Final = 4
+
+
+class RequestStream(Http2Stream):
+    """What carries one `Http2Cycle`. It counts among the connection's streams until its answer has left."""
+
+    is_plain = True
+
+    def __init__(self, connection: "Http2Protocol", stream_id: int, length: int | None) -> None:
+        super().__init__(stream_id, connection.initial_window)
+        self.connection, self.state = connection, connection.state
+        #: Bytes of the body that are still to come, if the request has said how many.
+        self.left = length
+        self.is_answered = False
+        #: None once it has ended: the two must not wait for the garbage collector.
+        self.cycle: Http2Cycle | None = None
+
+    @property
+    def flow(self) -> "RequestStream":
+        return self
+
+    @property
+    def write_paused(self) -> bool:
+        return bool(self.unsent)
+
+    async def drain(self) -> None:
+        await self.connection.drained(self)
+
+    def resume_reading(self) -> None:
+        self.is_held = False
+        self.connection.credit(self)
+
+    def sent(self) -> None:
+        super().sent()
+        if self.is_answered and self.connection.streams.pop(self.id, None) is not None and not self.ended:
+            self.connection.reset(self, NO_ERROR)  # the client may keep the rest of its request
+
+
+class Http2Protocol(Http2Connection):
+    """One connection, on which the client may have `most_streams` requests at a time."""
+
+    def __init__(self, app: App, state: ServiceState, most_streams: int) -> None:
+        super().__init__(0, Keepalive(), MOST_BYTES, HeaderDecoder(MOST_BYTES, 0))
+        self.settings = {MAX_CONCURRENT_STREAMS: most_streams, MAX_HEADER_LIST_SIZE: MOST_BYTES}
+        self.app, self.state, self._most = app, state, most_streams
+        self._about: dict[str, Any] = {}
+        self._heads = Heads()
+        #: What has yet to come of the client's first bytes.
+        self._preface = PREFACE
+        self._running = 0
+        self._is_leaving = self._is_stopping = False
+        self._idle_until = 0.0
+        self._timer = self._loop.call_later(HEAD_SECONDS, self._maybe_idle)
+
+    # -- Connection
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        super().connection_made(transport)
+        self.pings.stop()  # watches end by themselves
+        self._about = about(self.transport) | {"http_version": "2"}
+        self.state.connections.add(self)
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self.state.connections.discard(self)
+        self._timer.cancel()
+        super().connection_lost(error)
+
+    def data_received(self, data: bytes) -> None:
+        if self._preface:
+            start, data = data[: len(self._preface)], data[len(self._preface) :]
+            if not self._preface.startswith(start):
+                self.fail(ConnectionFault(PROTOCOL_ERROR, "the client has chosen HTTP/2, but does not speak it"))
+            self._preface = self._preface[len(start) :]
+        super().data_received(data)
+        if self.is_paused and not self.is_closed and self.transport.get_write_buffer_size() > _MOST_UNREAD_BYTES:
+            self.transport.pause_reading()
+
+    def resume_writing(self) -> None:
+        if not self.is_closed and not self.transport.is_closing():
+            self.transport.resume_reading()
+        super().resume_writing()
+
+    def _maybe_idle(self) -> None:
+        left = KEEP_ALIVE_SECONDS if self._running else self._idle_until - self._loop.time()
+        if left > 0:
+            self._timer = self._loop.call_later(left, self._maybe_idle)
+        else:
+            self.shutdown()
+
+    def shutdown(self) -> None:
+        """Takes no more requests. The client learns which of them it can safely send again."""
+        self._is_stopping = True
+        self.go_away()
+        if not self._running:
+            self.close()
+
+    def abandon(self) -> None:
+        """Called when the server stops: cancels the connection's requests without an answer."""
+        self.close()
+        for stream in self.streams.values():
+            self.on_reset(stream, NO_ERROR)
+
+    # -- Requests
+
+    def on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
+        if stream_id <= self._last_id or not stream_id & 1:
+            self._on_trailers(stream_id, headers, ends)
+            return
+        self._last_id = stream_id
+        lengths = [value for name, value in headers if name == "content-length"]
+        is_known = len(lengths) == 1 and lengths[0].isdecimal() and len(lengths[0]) < 19
+        stream = RequestStream(self, stream_id, int(lengths[0]) if is_known else None)
+        stream.ended = ends
+        if self._is_stopping or len(self.streams) >= self._most or self._running >= _MOST_RUNNING * self._most:
+            self.reset(stream, REFUSED_STREAM)
+            return
+        if lengths and not is_known:
+            self.reset(stream, PROTOCOL_ERROR)
+            return
+        self.streams[stream_id] = stream
+        if headers[-1:] == (CUT,):
+            Http2Cycle.refuse(stream, 431, "the request head is too large")
+            return
+        try:
+            scope = scope_of(self._about, self._heads, tuple([one for one in headers if one[0] != "content-length"]))
+        except Malformed:
+            self.reset(stream, PROTOCOL_ERROR)
+            return
+        except ValueError as error:
+            Http2Cycle.refuse(stream, 400, str(error))
+            return
+        if lengths or not ends:  # as HTTP/1.1 says that a body follows
+            told = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
+            scope["headers"] = [*scope["headers"], told]
+        if self.state.sends_away() and not self._is_leaving:
+            self._is_leaving = True
+            self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
+        cycle = stream.cycle = Http2Cycle(stream, scope, True, ("expect", "100-continue") in headers)
+        scope["extensions"]["skiff.answer"] = cycle
+        self.on_message(stream)
+        if not cycle.disconnected:
+            self._running += 1
+            self.state.start(self, cycle, self.app, self._loop)
+
+    def _on_trailers(self, stream_id: int, headers: Headers, ends: bool) -> None:
+        """They only end the request: a proxy before us has checked its headers, but not these."""
+        if not stream_id & 1 or not ends or any([name.startswith(":") for name, _ in headers]):
+            raise ConnectionFault(PROTOCOL_ERROR, "a stream was used again")
+        stream: RequestStream | None = self.streams.get(stream_id)
+        if stream is not None:
+            stream.ended = True
+            self.on_message(stream)
+
+    def on_bytes(self, stream: RequestStream, payload: bytes) -> None:
+        if stream.left is not None:
+            stream.left -= len(payload)
+        if stream.ended or (stream.left or 0) < 0:
+            self.break_off(stream, STREAM_CLOSED if stream.ended else PROTOCOL_ERROR)
+        elif stream.cycle is not None:
+            stream.is_held = stream.cycle.add(payload)
+
+    def on_message(self, stream: RequestStream) -> None:
+        if stream.ended and stream.left:
+            self.break_off(stream, PROTOCOL_ERROR)
+        elif stream.ended and stream.cycle is not None:
+            stream.cycle.more_body = False
+            stream.cycle.wake()
+
+    def on_reset(self, stream: RequestStream, code: int) -> None:
+        cycle, stream.cycle, stream.ended = stream.cycle, None, True
+        if cycle is not None:
+            cycle.disconnected = True
+            cycle.wake()
+
+    def break_off(self, stream: RequestStream, code: int) -> None:
+        """Ends one request for both sides, unless it is over."""
+        if stream.id in self.streams:
+            self.reset(stream, code)
+        self.on_reset(stream, code)
+
+    def has_run(self, stream: RequestStream) -> None:
+        stream.cycle = None
+        self._running -= 1
+        self._idle_until = self._loop.time() + KEEP_ALIVE_SECONDS

@@ -1,0 +1,130 @@
+"""One request on a stream of HTTP/2: its head as ASGI's scope, and its answer as frames."""
+
+import asyncio
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Any
+
+import httptools
+
+from component_base.http2.connection import INTERNAL_ERROR
+from component_base.http2.headers import Headers, encode_fields
+from serving.cycle import BARE, TEXT, App, Cycle, Header
+from serving.heads import MOST_BYTES, Head, Heads
+from serving.protocol import KEEP_ALIVE_SECONDS
+
+if TYPE_CHECKING:
+    from serving.http2 import RequestStream
+
+#: Fields that only HTTP/1.1 has (RFC 9113, 8.2.2).
+_OF_CONNECTION = frozenset((b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"))
+_NEEDED = frozenset((":method", ":scheme", ":path"))
+_is_name = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+").fullmatch
+_has_control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
+
+
+class Malformed(Exception):
+    """The head breaks a rule of HTTP/2 itself, so its stream is reset (RFC 9113, 8.1.1)."""
+
+
+def scope_of(connection: dict[str, Any], heads: Heads, fields: Headers) -> dict[str, Any]:
+    """A new scope. Raises Malformed, or ValueError with a sentence for the client."""
+    head = heads.known.get(fields)
+    if head is None:
+        head = _parse(connection, fields)
+        if heads.comes_again(fields) and sum(len(name) + len(value) for name, value in fields) < MOST_BYTES:
+            heads.known[fields] = head
+    return head.scope | {"extensions": connection["extensions"] | {"skiff.notes": head.notes}}
+
+
+def _parse(connection: dict[str, Any], fields: Headers) -> Head:
+    """Takes only what HTTP/1.1 could say, too: applications rely on that, and pass requests on in it."""
+    pseudo: dict[str, bytes] = {}
+    headers: list[Header] = []
+    for name, value in fields:
+        if _has_control(value) or (name == "te" and value != "trailers"):
+            raise Malformed
+        if (name in _NEEDED or name == ":authority") and name not in pseudo and not headers:
+            pseudo[name] = value.encode("latin-1")
+        elif _is_name(name):
+            headers.append((name.encode(), value.encode("latin-1").strip()))
+        else:
+            raise Malformed
+    names = dict(headers)
+    if not all(map(pseudo.get, _NEEDED)) or not _OF_CONNECTION.isdisjoint(names):
+        raise Malformed
+    if b"cookie" in names:  # browsers send each in a field of its own
+        cookies = b"; ".join(value for name, value in headers if name == b"cookie")
+        headers = [*(one for one in headers if one[0] != b"cookie"), (b"cookie", cookies)]
+    if b"host" not in names:
+        headers.append((b"host", pseudo.get(":authority", b"")))
+    elif pseudo.get(":authority", names[b"host"]) != names[b"host"]:
+        raise Malformed
+    method, url = pseudo[":method"], pseudo[":path"]
+    try:
+        httptools.HttpRequestParser(None).feed_data(b"%b %b HTTP/1.1\r\n" % (method, url))
+        if b" " not in method + url:
+            return Head.of(connection, method, url, headers)
+    except (httptools.HttpParserError, ValueError):
+        pass
+    raise ValueError("the request's method or URL cannot be read")
+
+
+class Http2Cycle(Cycle):
+    __slots__ = ()
+    _connection: "RequestStream"
+
+    @staticmethod
+    def refuse(stream: "RequestStream", status: int, text: str) -> None:
+        """Answers a request that the application does not get."""
+        stream.state.outbox.unanswered += 1
+        Http2Cycle(stream, {"method": "GET"}, True, False).respond(status, [TEXT], f"{text}\n".encode())
+
+    async def run(self, app: App) -> None:
+        """Ends when the client has taken the whole answer: a server that stops waits for that."""
+        stream, task, self.task = self._connection, self.task, None
+        try:
+            await super().run(app)
+            if stream.unsent:
+                async with asyncio.timeout(KEEP_ALIVE_SECONDS):
+                    await stream.drain()
+        except TimeoutError:
+            self._close()
+        finally:
+            stream.state.tasks.discard(task)
+            stream.connection.has_run(stream)
+
+    def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
+        if not self.disconnected:
+            self._begin(status, headers if status in BARE else [*headers, (b"content-length", b"%d" % len(body))])
+            self._body(body, False)
+
+    def _begin(self, status: int, headers: Sequence[Header]) -> None:
+        self._settle()
+        self._is_head = self._is_head or status in BARE
+        lower = [(name.lower(), value) for name, value in headers]
+        length = dict(lower).get(b"content-length")
+        self._chunked, self._left = length is None, int(length or 0)
+        standing = [line.partition(b": ")[::2] for line in self._connection.state.standing()]
+        self._send_head(status, [*standing, *(one for one in lower if one[0] not in _OF_CONNECTION)])
+
+    def _send_head(self, status: int, fields: Sequence[Header] = ()) -> None:
+        block = encode_fields([(b":status", b"%d" % status), *fields])
+        self._connection.connection.send_headers(self._connection.id, block, False)
+
+    def _body(self, body: bytes, more: bool) -> None:
+        stream = self._connection
+        if not (self._is_head or self._chunked):
+            self._count(body, more)
+        self.response_complete = stream.is_answered = not more
+        stream.connection.send_bytes(stream, b"" if self._is_head else body, not more)
+        if not more:
+            self.wake()
+            if not stream.state.outbox.unanswered:  # no other answer could share the system call
+                stream.connection.flush()
+
+    def _continue(self) -> None:
+        self._send_head(100)
+
+    def _close(self) -> None:
+        self._connection.connection.break_off(self._connection, INTERNAL_ERROR)

@@ -1,0 +1,353 @@
+"""HTTP/2 over real TLS: our server with the library h2 as its client, and with our own client."""
+
+import asyncio
+import gc
+import ssl
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Sequence
+from pathlib import Path
+from typing import Any
+
+import httpx
+import pytest
+from h2 import events
+from h2.config import H2Configuration
+from h2.connection import H2Connection
+from h2.errors import ErrorCodes
+from h2.settings import SettingCodes
+
+from component_base.pki import CertificateAuthority, Usage
+from kubeclient import connections
+from kubeclient.connections import Connections, Reply
+from kubeclient.streams import SharedConnection, StreamReply
+from serving import http2, http2_cycle
+from serving.host import HttpsServer
+
+STREAMS, PIECE = 5, b"x" * 100_000
+Fields = Sequence[tuple[str, str]]
+
+
+class Site:
+    """A server and its application, which does what the path says."""
+
+    def __init__(self, folder: Path, streams: int = STREAMS) -> None:
+        self._authority, pair = CertificateAuthority.create("test"), (folder / "server.crt", folder / "server.key")
+        self._authority.issue("server", ips=["127.0.0.1"], usages=Usage.SERVER).write(*pair)
+        self.server = HttpsServer(self, "127.0.0.1", 0, *pair, streams=streams)
+        self.state = self.server.state
+        self.scopes: list[Any] = []
+        self.bodies: list[bytes] = []
+        self.pieces = 0
+        self.go_on = asyncio.Event()
+
+    def tls(self, *protocols: str) -> ssl.SSLContext:
+        context = ssl.create_default_context(cadata=self._authority.certificate_pem.decode())
+        context.set_alpn_protocols(protocols)
+        return context
+
+    def client(self) -> Connections:
+        url = f"https://127.0.0.1:{self.server.port}"
+        return Connections(url, self.tls(), shared_tls=lambda: self.tls("h2", "http/1.1"))
+
+    async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
+        self.scopes.append(scope | {"extensions": None})
+        path, cycle = scope["path"], scope["extensions"]["skiff.answer"]
+        if path == "/waits":
+            await self.go_on.wait()
+        if path in ("/watch", "/endless", "/breaks"):
+            await send({"type": "http.response.start", "status": 200, "headers": [(b"Connection", b"keep-alive")]})
+            await send({"type": "http.response.body", "body": b"first", "more_body": True})
+            while path == "/endless" and not cycle.disconnected:
+                await send({"type": "http.response.body", "body": PIECE, "more_body": True})
+                self.pieces += 1
+            while path == "/watch" and (await receive())["type"] != "http.disconnect":
+                pass
+            return
+        body, more = b"", path != "/early"
+        if path == "/gathers":
+            await cycle.gathered(1 << 30)
+        while more:
+            message = await receive()
+            if message["type"] == "http.disconnect":
+                return
+            body, more = body + message["body"], message["more_body"]
+        self.bodies.append(body)
+        echoed = [one for one in scope["headers"] if one[0] == b"echo"]
+        cycle.respond(200, echoed, PIECE * 30 if path == "/large" else body or b"ok")
+
+
+class Stranger(asyncio.Protocol):
+    """The library, which checks all that it gets. It sends what the test says, and opens no window by itself."""
+
+    def __init__(self) -> None:
+        self.h2 = H2Connection(H2Configuration(validate_outbound_headers=False, normalize_outbound_headers=False))
+        self.seen: dict[int, list[Any]] = defaultdict(list)
+
+    def connection_made(self, transport: Any) -> None:
+        self.transport = transport
+        self.h2.initiate_connection()
+        self.flush()
+
+    def data_received(self, data: bytes) -> None:
+        for event in self.h2.receive_data(data):
+            self.seen[getattr(event, "stream_id", 0)].append(event)
+        self.flush()
+
+    def flush(self) -> None:
+        self.transport.write(self.h2.data_to_send())
+
+    def ask(self, path: str, more: Fields = (), method: str = "GET") -> int:
+        stream = self.h2.get_next_available_stream_id()
+        fields = [(":method", method), (":scheme", "https"), (":authority", "here"), (":path", path), *more]
+        self.h2.send_headers(stream, fields, end_stream=method != "POST")
+        self.flush()
+        return stream
+
+    async def event(self, stream: int, kind: Any) -> Any:
+        self.flush()
+        await until(lambda: any(isinstance(one, kind) for one in self.seen[stream]))
+        return next(one for one in self.seen[stream] if isinstance(one, kind))
+
+    async def outcome(self, stream: int) -> int:
+        """The status, or the code of the reset."""
+        one = await self.event(stream, events.ResponseReceived | events.StreamReset)
+        return one.error_code if isinstance(one, events.StreamReset) else int(one.headers[0][1])
+
+
+async def until(condition: Callable[[], object]) -> None:
+    async with asyncio.timeout(20):
+        while not condition():  # noqa: ASYNC110
+            await asyncio.sleep(0.002)
+
+
+@pytest.fixture
+async def site(tmp_path: Path) -> AsyncIterator[Site]:
+    made = Site(tmp_path)
+    await made.server.start()
+    yield made
+    await made.server.stop(0.1)
+    assert made.state.outbox.unanswered == 0
+
+
+@pytest.fixture
+async def stranger(site: Site) -> AsyncIterator[Stranger]:
+    loop = asyncio.get_running_loop()
+    transport, made = await loop.create_connection(Stranger, "127.0.0.1", site.server.port, ssl=site.tls("h2"))
+    await made.event(0, events.RemoteSettingsChanged)
+    yield made
+    transport.abort()
+
+
+@pytest.fixture
+async def client(site: Site) -> AsyncIterator[Connections]:
+    made = site.client()
+    yield made
+    await made.close()
+
+
+async def get(client: Connections, path: str = "/", patience: float | None = 20) -> Reply:
+    return await client.send("GET", path, {}, None, patience)
+
+
+# -- The server
+
+
+async def test_both_versions_show_the_application_the_same(site: Site) -> None:
+    async def pieces() -> AsyncIterator[bytes]:
+        yield b"of unknown length"
+
+    for is_second in (False, True):
+        url = f"https://127.0.0.1:{site.server.port}"
+        async with httpx.AsyncClient(base_url=url, verify=site.tls(), http2=is_second) as http:
+            del http.headers["connection"]
+            for size in (1, 22, 333, 3_000_000):  # the head is known from the third on
+                for path in ("/a%20b?c=d", "/gathers"):
+                    assert (await http.post(path, content=b"x" * size)).content == b"x" * size
+            assert (await http.post("/", content=pieces())).text == "of unknown length"
+            assert (await http.get("/", headers={"echo": "y" * 40_000})).headers["echo"] == "y" * 40_000
+            bare = await http.head("/")
+            assert (bare.content, bare.headers["content-length"], "date" in bare.headers) == (b"", "2", True)
+    assert [one.pop("http_version") for one in site.scopes] == ["1.1"] * 11 + ["2"] * 11
+    seen = [one | {"headers": sorted(one["headers"]), "client": one["client"][0]} for one in site.scopes]
+    assert seen[:11] == seen[11:]
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "fields", "outcome"),
+    [
+        ("GET", "/", [("a", "two\nlines")], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "/", [("Capital", "a")], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "/", [("two words", "a")], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "/", [("connection", "close")], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "/", [("host", "elsewhere")], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "/", [(":path", "/again")], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "/", [("content-length", "1")], ErrorCodes.PROTOCOL_ERROR),
+        ("POST", "/", [("content-length", "one")], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "", [], ErrorCodes.PROTOCOL_ERROR),
+        ("GET", "/two words", [], 400),
+        ("GET", "/ü", [], 400),
+        ("SING", "/", [], 400),
+        ("GET", "/", [("long", "a" * 3000)] * 100, 431),
+    ],
+)
+async def test_a_bad_head_ends_only_its_request(
+    site: Site, stranger: Stranger, method: str, path: str, fields: Fields, outcome: int
+) -> None:
+    assert await stranger.outcome(stranger.ask(path, fields, method)) == outcome
+    assert (await stranger.outcome(stranger.ask("/")), len(site.scopes)) == (200, 1)
+
+
+@pytest.mark.parametrize("body", [b"ab", b"abcd"])
+async def test_a_body_of_another_length_is_never_complete(site: Site, stranger: Stranger, body: bytes) -> None:
+    stream = stranger.ask("/", [("content-length", "3")], "POST")
+    stranger.h2.send_data(stream, body, end_stream=True)
+    assert await stranger.outcome(stream) == ErrorCodes.PROTOCOL_ERROR
+    await until(lambda: not site.state.tasks)
+    assert not site.bodies
+
+
+async def test_cookies_trailers_and_a_client_that_waits_to_send(site: Site, stranger: Stranger) -> None:
+    stranger.h2.update_settings({SettingCodes.HEADER_TABLE_SIZE: 0})
+    stream = stranger.ask("/", [("cookie", "a=1"), ("expect", "100-continue"), ("cookie", "b=2")], "POST")
+    await stranger.event(stream, events.InformationalResponseReceived)
+    stranger.h2.send_data(stream, b"abc", pad_length=7)
+    stranger.h2.send_headers(stream, [("late", "a")], end_stream=True)
+    assert (await stranger.outcome(stream), site.bodies) == (200, [b"abc"])
+    headers = dict(site.scopes[0]["headers"])
+    assert (headers[b"cookie"], headers.get(b"late")) == (b"a=1; b=2", None)
+
+
+async def test_a_body_waits_at_the_client_until_it_is_read(site: Site, stranger: Stranger) -> None:
+    stream = stranger.ask("/waits", method="POST")
+    for _ in range(http2.MOST_BYTES // 16384):
+        stranger.h2.send_data(stream, b"x" * 16384)
+    assert await stranger.outcome(stranger.ask("/")) == 200
+    assert stranger.h2.local_flow_control_window(stream) == 0
+    site.go_on.set()
+    await stranger.event(stream, events.WindowUpdated)
+
+
+async def test_an_early_answer_frees_its_stream(stranger: Stranger) -> None:
+    for _ in range(2 * STREAMS):
+        assert await stranger.outcome(stream := stranger.ask("/early", method="POST")) == 200
+        assert (await stranger.event(stream, events.StreamReset)).error_code == ErrorCodes.NO_ERROR
+
+
+async def test_requests_that_were_given_up_count_while_they_run(site: Site, stranger: Stranger) -> None:
+    for _ in range(4 * STREAMS):
+        stranger.h2.reset_stream(stranger.ask("/waits"))
+    assert await stranger.outcome(stranger.ask("/")) == ErrorCodes.REFUSED_STREAM
+    site.go_on.set()
+    await until(lambda: len(site.scopes) == 4 * STREAMS and not site.state.tasks)
+    assert await stranger.outcome(stranger.ask("/")) == 200
+
+
+async def test_an_answer_that_nobody_takes_is_dropped(stranger: Stranger, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http2_cycle, "KEEP_ALIVE_SECONDS", 0.05)
+    await stranger.event(stranger.ask("/large"), events.StreamReset)
+
+
+async def test_only_idle_connections_are_closed(
+    site: Site, client: Connections, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(http2, "HEAD_SECONDS", 0.5)
+    monkeypatch.setattr(http2, "KEEP_ALIVE_SECONDS", 0.05)
+    watch = await get(client, "/watch")
+    await asyncio.sleep(0.7)
+    assert site.state.connections
+    await watch.close()
+    await until(lambda: not site.state.connections)
+
+
+# -- Both ends
+
+
+async def test_watches_fill_one_connection_after_the_other(site: Site, client: Connections) -> None:
+    watches = await asyncio.gather(*(get(client, "/watch") for _ in range(6 * STREAMS)))
+    assert {await one.chunk() for one in watches} == {b"first"}
+    assert (len(site.state.connections), len(site.scopes)) == (6, 6 * STREAMS)
+    for one in watches:
+        await one.close()
+    await until(lambda: not site.state.tasks)
+
+
+async def test_a_reader_that_stalls_holds_up_only_its_own_answer(site: Site, client: Connections) -> None:
+    stalled = await get(client, "/endless")
+    for _ in range(3):
+        assert await (await get(client, "/large")).body() == PIECE * 30
+    assert site.pieces < 15
+    while site.pieces < 100:
+        await stalled.chunk()
+    assert len(site.state.connections) == 1
+
+
+async def test_a_broken_answer_does_not_look_complete(site: Site, client: Connections) -> None:
+    watch, broken = await get(client, "/watch"), await get(client, "/breaks")
+    with pytest.raises(httpx.RemoteProtocolError, match="broke"):
+        await broken.body()
+    await site.server.stop(0)
+    assert await watch.chunk() == b"first"
+    with pytest.raises(httpx.RemoteProtocolError, match="closed"):
+        await watch.chunk()
+
+
+async def test_a_server_that_stops_lets_its_answers_leave(site: Site, client: Connections) -> None:
+    reply = await get(client, "/large")
+    stopping = asyncio.ensure_future(site.server.stop(20))
+    await asyncio.sleep(0.1)
+    assert await reply.body() == PIECE * 30
+    await stopping
+
+
+async def test_a_client_that_is_sent_away_keeps_its_watches(site: Site, client: Connections) -> None:
+    site.state.leaving_chance = 0.5
+    await get(client, "/watch")
+    for _ in range(9):
+        assert await (await get(client)).body() == b"ok"
+    assert len({one["client"] for one in site.scopes}) == 5
+    await until(lambda: len(site.state.connections) == len(site.state.tasks) == 1)
+
+
+@pytest.mark.parametrize("patience", [0.05, None], ids=["timed out", "cancelled"])
+async def test_a_silent_connection_is_not_tried_again(site: Site, client: Connections, patience: float | None) -> None:
+    await (await get(client, "/watch")).chunk()
+    next(iter(site.state.connections)).data_received = lambda data: None
+    with pytest.raises(httpx.ReadTimeout if patience else TimeoutError):
+        async with asyncio.timeout(20 if patience else 0.05):
+            await get(client, "/", patience)
+    assert await (await get(client)).body() == b"ok"
+
+
+async def test_a_server_without_it_is_asked_in_the_old_way(tmp_path: Path) -> None:
+    site = Site(tmp_path, streams=0)
+    await site.server.start()
+    client = site.client()
+    assert [await one.body() for one in await asyncio.gather(get(client), get(client))] == [b"ok", b"ok"]
+    await client.close()
+    await site.server.stop()
+
+
+@pytest.mark.parametrize("turns", range(0, 24, 2))
+async def test_a_client_is_closed_while_it_connects(site: Site, client: Connections, turns: int) -> None:
+    asking = asyncio.gather(*(get(client, "/waits") for _ in range(3)), return_exceptions=True)
+    for _ in range(turns + 1):
+        await asyncio.sleep(0)
+    await client.close()
+    assert all(isinstance(one, httpx.TransportError) for one in await asking)
+    await until(lambda: not site.state.connections)
+
+
+async def test_an_idle_connection_ends_and_leaves_no_garbage(
+    client: Connections, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(connections, "IDLE_SECONDS", 0.05)
+    kinds = (http2.Http2Protocol, http2.RequestStream, http2_cycle.Http2Cycle, SharedConnection, StreamReply)
+    gc.collect()
+    gc.disable()
+    try:
+        before = sum(type(one) in kinds for one in gc.get_objects())
+        await (await get(client)).body()
+        await (await get(client, "/watch")).close()
+        await until(lambda: sum(type(one) in kinds for one in gc.get_objects()) <= before)
+    finally:
+        gc.enable()

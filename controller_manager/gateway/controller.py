@@ -8,7 +8,6 @@ watched at first, if the cluster has these kinds, and the others when a Gateway 
 import asyncio
 import hashlib
 from collections.abc import Callable, Iterable, Set
-from functools import partial
 from typing import Any
 
 import msgspec
@@ -16,7 +15,7 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.tasks import wait_at_most
+from component_base.tasks import first_of, wait_at_most
 from component_base.troubles import Troubles
 from controller_manager.endpointslice.controller import COLLECTION as SLICES
 from controller_manager.endpointslice.slices import service_of
@@ -24,14 +23,14 @@ from controller_manager.gateway import addresses, statuses
 from controller_manager.gateway.addresses import SOURCE, name_of
 from controller_manager.gateway.decision import Decision, decide, document
 from controller_manager.gateway.kinds import GROUP, ROOT, Gateway, Other, Route
-from controller_manager.gateway.references import PolicyState, References
+from controller_manager.gateway.references import References
 from controller_manager.ingress.certificates import Pairs
 from controller_manager.ingress.controller import SECRETS, SERVICES, SHARED
 from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Namespace, Secret, Service
 from kubeclient.agreements.routes import GATEWAY_CONTROLLER, MAX_BYTES, NAMESPACE, SERVICE, TYPE, pack, size
 from kubeclient.failures import failures
-from kubeclient.informer import Informer, Informers
-from kubeclient.plan import Action, Batches, Create, Delete, Patch, Plan
+from kubeclient.informer import Informer, Informers, wait_synced
+from kubeclient.plan import Action, Batches, Create, Delete, Patch, Plan, merge_status
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Controller
 
@@ -124,10 +123,7 @@ class GatewayController(Controller):
                 if name not in self.running:
                     self.running[name] = asyncio.ensure_future(self._late[name].run())
             # One that cannot be listed, as without its conversion webhook, must not block the others.
-            waiting = [asyncio.ensure_future(self._late[name].synced.wait()) for name in wanted]
-            _, late = await asyncio.wait(waiting, timeout=LOOK_SECONDS) if waiting else ((), ())
-            for one in late:
-                one.cancel()
+            await first_of(wait_synced([self._late[name] for name in wanted]), asyncio.sleep(LOOK_SECONDS))
             self._watched = wanted.keys()
             self._enqueue(ALL)
             await wait_at_most(LOOK_SECONDS, self._is_new, self._clock)
@@ -245,26 +241,22 @@ class GatewayController(Controller):
 
     def _tell(self, decision: Decision, references: References, now: float) -> Iterable[Batches]:
         """The statuses of all others."""
-
-        def of_route(one: Route, kind: str) -> Obj:
-            return {"parents": statuses.route(one, decision.routes.get((kind, one.metadata.key), ()), now)}
-
-        def of_policy(state: PolicyState) -> Obj:
-            return {"ancestors": statuses.policy(state, references.ancestors(state.policy), now)}
-
-        told: list[tuple[str, Any, Callable[[], Obj]]] = []
-        told += (("listenersets", one[0], partial(statuses.listener_set, *one, now)) for one in decision.sets.values())
+        for key, (one, parent, is_allowed) in decision.sets.items():
+            with self._troubles.of(f"status of listenersets {key}"):
+                yield [_status(f"{ROOT}/listenersets", one, statuses.listener_set(one, parent, is_allowed, now))]
         for plural, kind in ROUTES.items():
-            told += ((plural, one, partial(of_route, one, kind)) for one in self._all(plural))
-        told += (("backendtlspolicies", one.policy, partial(of_policy, one)) for one in references.judged)
-        for plural, one, status in told:
-            with self._troubles.of(f"status of {plural} {one.metadata.key}"):
-                yield [_status(f"{ROOT}/{plural}", one, status())]
+            for route in self._all(plural):
+                with self._troubles.of(f"status of {plural} {route.metadata.key}"):
+                    parents = statuses.route(route, decision.routes.get((kind, route.metadata.key), ()), now)
+                    yield [_status(f"{ROOT}/{plural}", route, {"parents": parents})]
+        for state in references.judged:
+            with self._troubles.of(f"status of backendtlspolicies {state.policy.metadata.key}"):
+                ancestors = statuses.policy(state, references.ancestors(state.policy), now)
+                yield [_status(f"{ROOT}/backendtlspolicies", state.policy, {"ancestors": ancestors})]
 
 
 def _status(collection: str, one: Any, status: Obj) -> list[Action]:
     """With the version that was read, since other controllers have parts of some statuses."""
     if all(one.status.get(key, []) == value for key, value in status.items()):
         return []
-    meta = {"resourceVersion": one.metadata.resourceVersion}
-    return [Patch(f"{one.metadata.path(collection)}/status", {"metadata": meta, "status": status}, MERGE)]
+    return [merge_status(one.metadata.path(collection), status, one.metadata.resourceVersion)]

@@ -118,14 +118,11 @@ def _state(gateway: Gateway, references: References) -> GatewayState:
 def _parents(decision: Decision, route: Route, kind: str, labels: Labels) -> Iterable[ParentState]:
     for ref in route.spec.parentRefs:
         key = _key(ref, route.metadata.namespace)
-        state: GatewayState | None = None
-        owner: Gateway | None = None
         if (ref.group, ref.kind) == (GROUP, "Gateway") and key in decision.gateways:
             state = decision.gateways[key]
-            owner = state.gateway
+            yield attach(route, kind, ref, state.of(state.gateway), labels, state.translator)
         elif (ref.group, ref.kind) == (GROUP, "ListenerSet") and key in decision.sets:
             owner, state, _ = decision.sets[key]
-        if state is not None and owner is not None:
             yield attach(route, kind, ref, state.of(owner), labels, state.translator)
 
 

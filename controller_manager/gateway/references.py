@@ -161,12 +161,8 @@ class References:
 
     @cached_property
     def _policy_of(self) -> dict[tuple[str, str], PolicyState]:
-        found: dict[tuple[str, str], PolicyState] = {}
-        for state in self.judged:
-            if state.accepted is None or state.accepted[0] != "Conflicted":
-                for target in _targets(state.policy):
-                    found.setdefault(target, state)
-        return found
+        valid = [state for state in self.judged if state.accepted is None or state.accepted[0] != "Conflicted"]
+        return {target: state for state in reversed(valid) for target in _targets(state.policy)}  # the oldest stays
 
     def ancestors(self, policy: Other) -> list[str]:
         """The Gateways that lead to its targets."""

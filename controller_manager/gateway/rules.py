@@ -12,14 +12,13 @@ from urllib.parse import unquote
 from msgspec.structs import replace
 
 from apimachinery import Obj
+from component_base.durations import parse_duration
 from controller_manager.gateway.kinds import ObjectRef, Route, Rule
 from controller_manager.gateway.references import Origin, Problem, References, Unresolved
 from kubeclient.agreements import routes
 
 #: How the proxy speaks to applications without `appProtocol`.
 DEFAULT_PROTOCOLS = {"HTTPRoute": "http", "GRPCRoute": "h2c"}
-_UNITS = {"h": 3600.0, "m": 60.0, "s": 1.0, "ms": 0.001}
-_SUFFIX = re.compile(r"(\d+)(ms|h|m|s)")
 _RANKS = {"exact": 0, "regex": 1, "prefix": 2}
 #: A rule after its precedence among those of the same host. The smallest comes first: the most specific match, then the
 #: oldest route.
@@ -62,8 +61,8 @@ class Translator:
         return routes.RouteRule(
             filters=self._filters(rule.filters, origin, problems),
             shares=tuple(shares),
-            request_timeout=seconds(rule.timeouts.get("request", "")),
-            backend_timeout=seconds(rule.timeouts.get("backendRequest", "")),
+            request_timeout=parse_duration(rule.timeouts.get("request", "0s")),
+            backend_timeout=parse_duration(rule.timeouts.get("backendRequest", "0s")),
             retry=None if again is None else routes.Retry(tuple(again.get("codes", ())), again.get("attempts", 1)),
         )
 
@@ -106,11 +105,6 @@ class Translator:
         fraction = wanted.get("fraction") or {"numerator": wanted.get("percent", 100)}
         share = 100_000 * fraction["numerator"] // fraction.get("denominator", 100)
         return [routes.Mirror(backend, share)] if backend != routes.NOBODY and share else []
-
-
-def seconds(text: str) -> float:
-    """A duration of the Gateway API (GEP-2257), such as 1h30m or 500ms."""
-    return sum(int(number) * _UNITS[unit] for number, unit in _SUFFIX.findall(text))
 
 
 def _headers(wanted: Obj) -> routes.HeaderChanges:

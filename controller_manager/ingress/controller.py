@@ -13,14 +13,14 @@ from apimachinery import Obj
 from component_base.troubles import Troubles
 from controller_manager.ingress import routing
 from controller_manager.ingress.certificates import Pairs
-from controller_manager.ingress.routing import CLASSES, INGRESSES, Ingress, IngressClass, Objects, Outcome, class_of
+from controller_manager.ingress.routing import CLASSES, INGRESSES, Ingress, IngressClass, Objects, Routing, class_of
 from controller_manager.load_balancer.controller import complaint
 from controller_manager.views import Secret, Service
 from kubeclient.agreements import nginx
 from kubeclient.agreements.routes import HTTP_PORT, HTTPS_PORT, INGRESS_CONTROLLER, NAMESPACE, SERVICE, TYPE, pack
 from kubeclient.events import reference_to
 from kubeclient.informer import Informers
-from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan
+from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, merge_status
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
 
@@ -100,7 +100,7 @@ class IngressController(Controller):
         noted = published.metadata.annotations.get(SINCE, "") if published is not None else ""
         return int(noted if noted.isdecimal() else ingress.metadata.resourceVersion or 0)
 
-    def _publish(self, ingress: Ingress, outcome: Outcome) -> list[Action]:
+    def _publish(self, ingress: Ingress, outcome: Routing) -> list[Action]:
         """The Secret that the nodes read."""
         key = ingress.metadata.key
         name, data = secret_name(key), pack(outcome.document)
@@ -112,7 +112,7 @@ class IngressController(Controller):
         is_new = found.data == data or found.type != TYPE  # one of another type is deleted first
         return [] if is_new else [Patch(f"{SECRETS}/{name}", {"data": data}, MERGE)]
 
-    def _withdraw(self, outcomes: dict[str, Outcome]) -> list[Batches]:
+    def _withdraw(self, outcomes: dict[str, Routing]) -> list[Batches]:
         """Deletes Secrets of earlier versions and of Ingresses that are not ours, and the addresses of the latter."""
         wanted = {secret_name(key) for key in outcomes}
         found: list[Batches] = []
@@ -166,8 +166,7 @@ def secret_name(key: str) -> str:
 
 
 def _status(ingress: Ingress, addresses: list[Obj] | None) -> Patch:
-    path = f"{ingress.metadata.path(INGRESSES)}/status"
-    return Patch(path, {"status": {"loadBalancer": {"ingress": addresses or None}}}, MERGE)
+    return merge_status(ingress.metadata.path(INGRESSES), {"loadBalancer": {"ingress": addresses or None}})
 
 
 def front_spec(ports: Sequence[Obj], policy: str = "Local") -> Obj:

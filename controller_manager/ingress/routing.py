@@ -11,8 +11,7 @@
 import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from itertools import accumulate
 from urllib.parse import unquote
 
@@ -110,12 +109,8 @@ MAX_PATH = 1024
 _ADVICE = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can have; divide it into several"
 #: (reason, message) of an event.
 Complaint = tuple[str, str]
-
-
-@dataclass(slots=True)
-class Outcome:
-    document: RoutesDocument = field(default_factory=RoutesDocument)
-    complaints: list[Complaint] = field(default_factory=list)
+#: By host.
+Rules = dict[str, list[RouteRule]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,112 +129,160 @@ class Objects:
 
 def route(
     ingresses: Iterable[Ingress], objects: Objects, since: Callable[[Ingress], int] = lambda one: 0
-) -> dict[str, Outcome]:
+) -> dict[str, "Routing"]:
     """The routes and certificates of each Ingress, by its key. `since` orders Ingresses of the same second."""
     ordered = sorted(ingresses, key=lambda one: (one.metadata.creationTimestamp or "", since(one), one.metadata.key))
-    owners: dict[tuple[str, str, str], str] = {}
-    wishes: dict[str, nginx.Annotations] = {}
-    outcomes: dict[str, Outcome] = {}
-    rules: dict[str, dict[str, list[RouteRule]]] = {}
     hosts = {rule.host for ingress in ordered for rule in ingress.spec.rules}
-    for ingress in ordered:
-        key, outcome = ingress.metadata.key, Outcome()
-        outcomes[key], rules[key] = outcome, {}
-        with _alone(ingress, outcome.complaints):
-            given, is_nginx = ingress.metadata.annotations, class_of(ingress) == nginx.CLASS
-            wishes[key] = nginx.Annotations(key, given, is_nginx, objects.data, hosts)
-            outcome.complaints += wishes[key].complaints
-            if wishes[key].canary is not None:
-                continue
-            for host, found in _routes(ingress, objects, wishes[key], outcome.complaints):
-                owner = owners.setdefault((host, found.path, found.kind), key)
-                if owner == key:
-                    rules[key].setdefault(host, []).append(found)
-                else:
-                    text = f"{host or 'any host'}, path {found.path or '/'} belongs to Ingress {owner}, which is older"
-                    outcome.complaints.append((TAKEN, text))
-    for ingress in ordered:
-        key, outcome = ingress.metadata.key, outcomes[ingress.metadata.key]
-        with _alone(ingress, outcome.complaints):
-            if (canary := wishes[key].canary) is None:
-                _add_default(ingress, objects, wishes[key], owners, rules[key], outcome)
-                continue
-            for host, found in _routes(ingress, objects, wishes[key], outcome.complaints):
-                owner = owners.get((host, found.path, found.kind), "")
-                if owner.partition("/")[0] == ingress.metadata.namespace:
-                    rules[owner][host] = list(canary.beside(found, rules[owner][host]))
-                else:
-                    text = f"canary: no other Ingress here has {host}{found.path or '/'} with the same rewrites"
-                    outcome.complaints.append((nginx.INVALID, text))
-    served = _Served(objects, rules)
-    for ingress in ordered:
-        key, outcome = ingress.metadata.key, outcomes[ingress.metadata.key]
-        with _alone(ingress, outcome.complaints):
-            for host, every in rules[key].items():
-                every[:] = [served.complete(ingress, host, one, wishes[key], outcome.complaints) for one in every]
+    owners: dict[tuple[str, str, str], Routing] = {}
+    routings = [Routing(ingress, objects, owners) for ingress in ordered]
+    _each(routings, lambda one: one.claim_paths(hosts))
+    _each(routings, Routing.add_default_or_canary)
+    served: Rules = {}
+    for host, rules in (pair for one in routings for pair in one.rules.items()):
+        served.setdefault(host, []).extend(rules)
+    _each(routings, lambda one: one.complete(served))
     certified: dict[str, tuple[str, str]] = {}
-    for ingress in ordered:
-        key, outcome = ingress.metadata.key, outcomes[ingress.metadata.key]
-        sites = tuple(
-            routes.Site(host, tuple(sorted(found, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
-            for host, found in sorted(rules[key].items())
-        )
-        # Rules are measured one by one first: an annotation's long list is in each of them.
-        sizes = accumulate(routes.size(rule) for site in sites for rule in site.rules)
-        room = -1 if any(total > MAX_BYTES for total in sizes) else MAX_BYTES - routes.size(_document(sites))
-        if room < 0:
-            outcome.complaints.append((TOO_LARGE, f"its routes {_ADVICE}"))
-            sites, room = (), 0
-        outcome.document = _document(sites)
-        with _alone(ingress, outcome.complaints):
-            others = wishes[key].aliases
-            certificates = tuple(_certificates(ingress, others, objects, certified, outcome.complaints, room))
-            outcome.document = _document(sites, certificates)
-        outcome.complaints = list(dict.fromkeys(outcome.complaints))
-    return outcomes
+    _each(routings, lambda one: one.make_document(certified))
+    return {one.key: one for one in routings}
 
 
-class _Served:
-    """Finds the other applications that annotations name."""
+def _each(routings: Iterable["Routing"], step: Callable[["Routing"], None]) -> None:
+    """Ends the step of one Ingress if it fails in a way nobody expected: all others are served, too."""
+    for one in routings:
+        try:
+            step(one)
+        except Exception as error:  # whatever it is, it is the trouble of this Ingress only
+            log.exception("Ingress %s is served in part", one.key)
+            one.complaints.append((FAILED, f"served in part: {type(error).__name__}: {error}"[:MAX_PATH]))
+        one.complaints = list(dict.fromkeys(one.complaints))
 
-    def __init__(self, objects: Objects, present: Mapping[str, Mapping[str, list[RouteRule]]]) -> None:
-        self._objects = objects
-        self._rules: dict[str, list[RouteRule]] = {}
-        for host, rules in (one for every in present.values() for one in every.items()):
-            self._rules.setdefault(host, []).extend(rules)
 
-    def complete(
-        self, ingress: Ingress, host: str, rule: RouteRule, wishes: nginx.Annotations, complaints: list[Complaint]
-    ) -> RouteRule:
+class Routing:
+    """What one Ingress gets: its `document` and `complaints`. `route` takes all Ingresses through each step in turn."""
+
+    def __init__(self, ingress: Ingress, objects: Objects, owners: dict[tuple[str, str, str], "Routing"]) -> None:
+        """All share `owners`, which says who has a host, path and kind of path."""
+        self._ingress, self._objects, self._owners = ingress, objects, owners
+        self.key, self.namespace = ingress.metadata.key, ingress.metadata.namespace
+        self.rules: Rules = {}
+        self.document = RoutesDocument()
+        self.complaints: list[Complaint] = []
+
+    def claim_paths(self, hosts: set[str]) -> None:
+        """`hosts` are those of all Ingresses."""
+        given, is_nginx = self._ingress.metadata.annotations, class_of(self._ingress) == nginx.CLASS
+        self._wishes = nginx.Annotations(self.key, given, is_nginx, self._objects.data, hosts)
+        self.complaints += self._wishes.complaints
+        if self._wishes.canary is not None:
+            return
+        for host, found in self._routes():
+            owner = self._owners.setdefault((host, found.path, found.kind), self)
+            if owner is self:
+                self.rules.setdefault(host, []).append(found)
+            else:
+                text = f"{host or 'any host'}, path {found.path or '/'} belongs to Ingress {owner.key}, which is older"
+                self.complaints.append((TAKEN, text))
+
+    def add_default_or_canary(self) -> None:
+        if (canary := self._wishes.canary) is None:
+            self._add_default()
+            return
+        for host, found in self._routes():
+            owner = self._owners.get((host, found.path, found.kind))
+            if owner is not None and owner.namespace == self.namespace:
+                owner.rules[host] = list(canary.beside(found, owner.rules[host]))
+            else:
+                text = f"canary: no other Ingress here has {host}{found.path or '/'} with the same rewrites"
+                self.complaints.append((nginx.INVALID, text))
+
+    def _add_default(self) -> None:
+        """Where another Ingress has a route for all paths, that one stays."""
+        spec = self._ingress.spec
+        if spec.defaultBackend is None:
+            return
+        backend = self._backend(self.namespace, spec.defaultBackend.service)
+        for host in sorted({"", *(rule.host for rule in spec.rules)}):
+            if (owner := self._owners.get((host, "", "prefix"))) is None:
+                self._owners[host, "", "prefix"] = self
+                self.rules.setdefault(host, []).append(self._wishes.rule("", "prefix", backend, self._has_tls(host)))
+            elif not spec.rules:
+                text = f"the default backend for all hosts is that of Ingress {owner.key}, which is older"
+                self.complaints.append((TAKEN, text))
+
+    def _routes(self) -> Iterator[tuple[str, RouteRule]]:
+        for rule in self._ingress.spec.rules:
+            hosts = rule.host, *(self._wishes.aliases if rule.host else ())
+            if self._wishes.app_root:
+                to_root = routes.Redirect(path=routes.PathChange("full", self._wishes.app_root))
+                filters = routes.RouteFilters(redirect=to_root)
+                yield from ((host, RouteRule("/", "exact", filters=filters)) for host in hosts)
+            for one in rule.http.paths if rule.http is not None else ():
+                is_expression = self._wishes.is_expression(one.path)
+                path = (one.path if is_expression else unquote(one.path, errors="replace")) or "/"
+                if not path.isprintable() or " " in path or "\ufffd" in path or len(path) > MAX_PATH:
+                    text = f"path {one.path[:80]!r} has a space or control character, or is longer than {MAX_PATH}"
+                    self.complaints.append((BAD_PATH, text))
+                    continue
+                backend = self._backend(self.namespace, one.backend.service)
+                kind = "start" if is_expression else "exact" if one.pathType == "Exact" else "prefix"
+                path = path.rstrip("/") if kind == "prefix" else path
+                made = self._wishes.rule(path, kind, backend, self._has_tls(rule.host))
+                yield from ((host, made) for host in hosts)
+
+    def _has_tls(self, host: str) -> bool:
+        covering = {host, f"*.{host.partition('.')[2]}"}
+        return any(not covering.isdisjoint(one.hosts or [host]) for one in self._ingress.spec.tls)
+
+    def _backend(self, namespace: str, wanted: ServiceBackend | None) -> RouteBackend:
+        """Without a port it is the Service's first one."""
+        service = self._objects.service(f"{namespace}/{wanted.name}") if wanted is not None else None
+        if wanted is None:
+            text = "a backend is a resource, and only Services are possible"
+        elif service is None:
+            text = f'service "{wanted.name}" not found'
+        elif service.spec.type == "ExternalName":
+            text = f'service "{wanted.name}" is of type ExternalName, which is not followed'
+        else:
+            name, number = wanted.port.name, wanted.port.number
+            for port in service.spec.ports:
+                if port.protocol == "TCP" and (port.name == name if name else number in (0, port.port)):
+                    return RouteBackend(namespace, wanted.name, port.name, _protocol(port))
+            text = f'service "{wanted.name}" has no TCP port {name or number}'
+        self.complaints.append((NO_BACKEND, text))
+        return ABSENT
+
+    def complete(self, served: Rules) -> None:
+        """Finds the other applications that annotations name. `served` has the rules of all Ingresses."""
+        for host, every in self.rules.items():
+            every[:] = [self._complete(host, one, served) for one in every]
+
+    def _complete(self, host: str, rule: RouteRule, served: Rules) -> RouteRule:
         filters = rule.filters or routes.RouteFilters()
-        if wishes.errors and wishes.pages and rule.shares:
-            pages = self._service(ingress.metadata.namespace, wishes.pages, 0, complaints)
-            filters = replace(filters, errors=routes.ErrorPages(wishes.errors, pages) if pages != ABSENT else None)
+        if self._wishes.errors and self._wishes.pages and rule.shares:
+            pages = self._backend(self.namespace, ServiceBackend(self._wishes.pages))
+            errors = routes.ErrorPages(self._wishes.errors, pages) if pages != ABSENT else None
+            filters = replace(filters, errors=errors)
         if (admission := filters.admission) is not None and (auth := admission.auth) is not None:
-            if (backend := self._asked(auth, host, complaints)) == ABSENT:
+            if (backend := self._asked(auth, host, served)) == ABSENT:
                 text = f"annotation {nginx.PREFIX}auth-url: {auth.host} is neither a Service (NAME.NAMESPACE.svc) nor "
                 text += "a plain path of an Ingress here; until this is changed, all requests get status 503"
-                complaints.append((nginx.INVALID, text))
+                self.complaints.append((nginx.INVALID, text))
                 return replace(rule, filters=None, shares=(routes.BackendShare(ABSENT),))
             name = "" if auth.host.startswith("$") else auth.host
             admission = replace(admission, auth=replace(auth, host=name, backend=backend))
             filters = replace(filters, admission=admission)
         return replace(rule, filters=filters) if filters != routes.RouteFilters() else rule
 
-    def _service(self, namespace: str, name: str, port: int, complaints: list[Complaint]) -> RouteBackend:
-        given = IngressBackend(ServiceBackend(name, IngressPort("", port)))
-        return _backend(namespace, given, self._objects, complaints)
-
-    def _asked(self, auth: routes.AuthRequest, host: str, complaints: list[Complaint]) -> RouteBackend:
+    def _asked(self, auth: routes.AuthRequest, host: str, served: Rules) -> RouteBackend:
         """`host`: that of the rule that asks. Who asks is never the one that is asked, or it would let everybody in."""
         name, _, port = auth.host.partition(":")
         labels = name.split(".")
         if len(labels) > 2 and labels[2] == "svc":
-            return self._service(labels[1], labels[0], int(port), complaints)
+            return self._backend(labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
         name, path = host if name.startswith("$") else name, auth.path.partition("?")[0]
         for at in (name, f"*.{name.partition('.')[2]}", ""):
             # Those with headers are for a canary's own requests.
-            for rule in sorted((one for one in self._rules.get(at, ()) if not one.headers), key=lambda one: one.rank):
+            for rule in sorted((one for one in served.get(at, ()) if not one.headers), key=lambda one: one.rank):
                 filters = rule.filters or routes.RouteFilters()
                 if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
                     is_open = filters.admission is None and filters.path is None
@@ -248,88 +291,63 @@ class _Served:
                     return ABSENT  # maybe this one is meant, and what serves the host's other paths lets everybody in
         return ABSENT
 
+    def make_document(self, certified: dict[str, tuple[str, str]]) -> None:
+        sites = tuple(
+            routes.Site(host, tuple(sorted(found, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
+            for host, found in sorted(self.rules.items())
+        )
+        # Rules are measured one by one first: an annotation's long list is in each of them.
+        sizes = accumulate(routes.size(rule) for site in sites for rule in site.rules)
+        room = -1 if any(total > MAX_BYTES for total in sizes) else MAX_BYTES - routes.size(_document(sites))
+        if room < 0:
+            self.complaints.append((TOO_LARGE, f"its routes {_ADVICE}"))
+            sites, room = (), 0
+        self.document = _document(sites)  # this stays if the certificates fail
+        self.document = _document(sites, tuple(self._certificates(certified, room)))
+
+    def _certificates(self, owners: dict[str, tuple[str, str]], room: int) -> Iterator[routes.SiteCertificate]:
+        """`owners`: host -> the Ingress whose certificate it has, and this certificate. `room`: bytes for them all."""
+        key, aliases = self.key, self._wishes.aliases
+        for tls in self._ingress.spec.tls:
+            if not tls.secretName:
+                continue
+            secret = self._objects.secret(f"{self.namespace}/{tls.secretName}")
+            if secret is None:
+                self.complaints.append((NO_CERTIFICATE, f'secret "{tls.secretName}" not found'))
+                continue
+            try:
+                pem = self._objects.chain_and_key(secret.data)
+                hosts = tls.hosts or [rule.host for rule in self._ingress.spec.rules if rule.host] or names(pem)
+            except ValueError as error:
+                self.complaints.append((NO_CERTIFICATE, f'secret "{tls.secretName}": {error}'))
+                continue
+            if not hosts:
+                text = f'secret "{tls.secretName}": the certificate is for no host name, and spec.tls lists no hosts'
+                self.complaints.append((NO_CERTIFICATE, text))
+            hosts = [*hosts, *aliases]
+            ours = [host for host in hosts if owners.setdefault(host, (key, pem))[0] == key]
+            for host in sorted(set(hosts) - set(ours)):
+                owner, used = owners[host]
+                if used != pem:  # Ingresses that divide the paths of a host often name the same Secret
+                    text = f"the certificate for {host} is that of Ingress {owner}, which is older"
+                    self.complaints.append((TAKEN, text))
+            if not ours:
+                continue
+            certificate = routes.SiteCertificate(pem, tuple(ours))
+            # `len(pem)` is compared first, since it is cheap: Ingresses may name a large Secret thousands of times.
+            if len(pem) > room or (needed := routes.size(certificate) + len(",")) > room:
+                self.complaints.append(
+                    (TOO_LARGE, f'the certificates up to that in secret "{tls.secretName}" {_ADVICE}')
+                )
+                room = 0
+                continue
+            room -= needed
+            yield certificate
+
 
 def _document(sites: tuple[routes.Site, ...], certificates: tuple[routes.SiteCertificate, ...] = ()) -> RoutesDocument:
     found = routes.ProxyListener(routes.HTTP_PORT, sites=sites, certificates=certificates, tls_port=routes.HTTPS_PORT)
     return RoutesDocument((found,))
-
-
-@contextmanager
-def _alone(ingress: Ingress, complaints: list[Complaint]) -> Iterator[None]:
-    """Ends one step of one Ingress if it fails in a way nobody expected: all others are served, too."""
-    try:
-        yield
-    except Exception as error:  # whatever it is, it is the trouble of this Ingress only
-        log.exception("Ingress %s is served in part", ingress.metadata.key)
-        complaints.append((FAILED, f"served in part: {type(error).__name__}: {error}"[:MAX_PATH]))
-
-
-def _has_tls(ingress: Ingress, host: str) -> bool:
-    return any(not {host, f"*.{host.partition('.')[2]}"}.isdisjoint(one.hosts or [host]) for one in ingress.spec.tls)
-
-
-def _routes(
-    ingress: Ingress, objects: Objects, wishes: nginx.Annotations, complaints: list[Complaint]
-) -> Iterator[tuple[str, RouteRule]]:
-    for rule in ingress.spec.rules:
-        hosts = rule.host, *(wishes.aliases if rule.host else ())
-        if wishes.app_root:
-            filters = routes.RouteFilters(redirect=routes.Redirect(path=routes.PathChange("full", wishes.app_root)))
-            yield from ((host, RouteRule("/", "exact", filters=filters)) for host in hosts)
-        for one in rule.http.paths if rule.http is not None else ():
-            is_expression = wishes.is_expression(one.path)
-            path = (one.path if is_expression else unquote(one.path, errors="replace")) or "/"
-            if not path.isprintable() or " " in path or "\ufffd" in path or len(path) > MAX_PATH:
-                text = f"path {one.path[:80]!r} has a space or control character, or is longer than {MAX_PATH}"
-                complaints.append((BAD_PATH, text))
-                continue
-            backend = _backend(ingress.metadata.namespace, one.backend, objects, complaints)
-            kind = "start" if is_expression else "exact" if one.pathType == "Exact" else "prefix"
-            path = path.rstrip("/") if kind == "prefix" else path
-            made = wishes.rule(path, kind, backend, _has_tls(ingress, rule.host))
-            yield from ((host, made) for host in hosts)
-
-
-def _add_default(
-    ingress: Ingress,
-    objects: Objects,
-    wishes: nginx.Annotations,
-    owners: dict[tuple[str, str, str], str],
-    rules: dict[str, list[RouteRule]],
-    outcome: Outcome,
-) -> None:
-    """Where another Ingress has a route for all paths, that one stays."""
-    given = ingress.spec.defaultBackend
-    if given is None:
-        return
-    key, backend = ingress.metadata.key, _backend(ingress.metadata.namespace, given, objects, outcome.complaints)
-    for host in sorted({"", *(rule.host for rule in ingress.spec.rules)}):
-        if (host, "", "prefix") not in owners:
-            owners[host, "", "prefix"] = key
-            rules.setdefault(host, []).append(wishes.rule("", "prefix", backend, _has_tls(ingress, host)))
-        elif not ingress.spec.rules:
-            text = f"the default backend for all hosts is that of Ingress {owners[host, '', 'prefix']}, which is older"
-            outcome.complaints.append((TAKEN, text))
-
-
-def _backend(namespace: str, given: IngressBackend, objects: Objects, complaints: list[Complaint]) -> RouteBackend:
-    """Without a port it is the Service's first one."""
-    wanted = given.service
-    service = objects.service(f"{namespace}/{wanted.name}") if wanted is not None else None
-    if wanted is None:
-        text = "a backend is a resource, and only Services are possible"
-    elif service is None:
-        text = f'service "{wanted.name}" not found'
-    elif service.spec.type == "ExternalName":
-        text = f'service "{wanted.name}" is of type ExternalName, which is not followed'
-    else:
-        name, number = wanted.port.name, wanted.port.number
-        for port in service.spec.ports:
-            if port.protocol == "TCP" and (port.name == name if name else number in (0, port.port)):
-                return RouteBackend(namespace, wanted.name, port.name, _protocol(port))
-        text = f'service "{wanted.name}" has no TCP port {name or number}'
-    complaints.append((NO_BACKEND, text))
-    return ABSENT
 
 
 def _protocol(port: ServicePort) -> str:
@@ -337,48 +355,3 @@ def _protocol(port: ServicePort) -> str:
     if port.appProtocol is None:
         return "https" if port.port == 443 or port.name.startswith("https") else "http"
     return PROTOCOLS.get(port.appProtocol.lower(), "http")
-
-
-def _certificates(
-    ingress: Ingress,
-    aliases: Iterable[str],
-    objects: Objects,
-    owners: dict[str, tuple[str, str]],
-    complaints: list[Complaint],
-    room: int,
-) -> Iterator[routes.SiteCertificate]:
-    """`owners`: host -> the Ingress whose certificate it has, and this certificate. `room`: bytes for certificates."""
-    key = ingress.metadata.key
-    for tls in ingress.spec.tls:
-        if not tls.secretName:
-            continue
-        secret = objects.secret(f"{ingress.metadata.namespace}/{tls.secretName}")
-        if secret is None:
-            complaints.append((NO_CERTIFICATE, f'secret "{tls.secretName}" not found'))
-            continue
-        try:
-            pem = objects.chain_and_key(secret.data)
-            hosts = tls.hosts or [rule.host for rule in ingress.spec.rules if rule.host] or names(pem)
-        except ValueError as error:
-            complaints.append((NO_CERTIFICATE, f'secret "{tls.secretName}": {error}'))
-            continue
-        if not hosts:
-            text = f'secret "{tls.secretName}": the certificate is for no host name, and spec.tls lists no hosts'
-            complaints.append((NO_CERTIFICATE, text))
-        hosts = [*hosts, *aliases]
-        ours = [host for host in hosts if owners.setdefault(host, (key, pem))[0] == key]
-        for host in sorted(set(hosts) - set(ours)):
-            owner, used = owners[host]
-            if used != pem:  # Ingresses that divide the paths of a host often name the same Secret
-                text = f"the certificate for {host} is that of Ingress {owner}, which is older"
-                complaints.append((TAKEN, text))
-        if not ours:
-            continue
-        certificate = routes.SiteCertificate(pem, tuple(ours))
-        # `len(pem)` is compared first, since it is cheap: Ingresses may name a large Secret thousands of times.
-        if len(pem) > room or (needed := routes.size(certificate) + len(",")) > room:
-            complaints.append((TOO_LARGE, f'the certificates up to that in secret "{tls.secretName}" {_ADVICE}'))
-            room = 0
-            continue
-        room -= needed
-        yield certificate

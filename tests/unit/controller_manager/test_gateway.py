@@ -10,6 +10,7 @@ from typing import Any
 import msgspec
 import pytest
 
+from component_base.durations import parse_duration
 from component_base.pki import CertificateAuthority
 from component_base.tasks import spawn
 from component_base.troubles import Troubles
@@ -19,7 +20,6 @@ from controller_manager.gateway.decision import Decision, ParentState, decide, d
 from controller_manager.gateway.kinds import ROOT, Gateway, Other, Route
 from controller_manager.gateway.listeners import intersect
 from controller_manager.gateway.references import References
-from controller_manager.gateway.rules import seconds
 from controller_manager.ingress.certificates import Pairs
 from controller_manager.ingress.controller import SERVICES
 from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Secret, Service
@@ -219,7 +219,7 @@ def test_filters_and_times() -> None:
     assert rule.filters.request is not None
     assert (rule.filters.host, rule.filters.path) == ("b", PathChange("prefix", "/new"))
     assert (rule.filters.mirrors[0].share, rule.filters.request.set) == (5000, (("A", "1"),))
-    assert (rule.request_timeout, rule.backend_timeout, seconds("0s")) == (90.0, 0.5, 0.0)
+    assert (rule.request_timeout, rule.backend_timeout, parse_duration("0s")) == (90.0, 0.5, 0.0)
 
 
 def test_methods_of_grpc_are_paths() -> None:

@@ -7,6 +7,7 @@ import msgspec
 
 from apimachinery import timestamps
 from controller_manager.views import Condition, condition
+from kubeclient.plan import Action, merge_status
 
 _SAID = ("status", "reason", "message", "observedGeneration")
 
@@ -15,10 +16,13 @@ def to_json(conditions: Sequence[Condition]) -> list[dict[str, Any]]:
     return [{k: v for k, v in msgspec.to_builtins(c).items() if v not in (None, "")} for c in conditions]
 
 
-def status_json(status: Any) -> dict[str, Any]:
-    """A whole status that has conditions, without its empty fields."""
-    body = {key: value for key, value in msgspec.to_builtins(status).items() if value is not None}
-    return {**body, "conditions": to_json(status.conditions) or None}
+def status_change(found: Any, collection: str, new: Any) -> list[Action]:
+    """Writes a whole status that has conditions, without its empty fields; nothing if the object has it already."""
+    if new == found.status:
+        return []
+    body = {key: value for key, value in msgspec.to_builtins(new).items() if value is not None}
+    body["conditions"] = to_json(new.conditions) or None
+    return [merge_status(found.metadata.path(collection), body, found.metadata.resourceVersion)]
 
 
 def set_condition(conditions: Sequence[Condition], new: Condition, now: float) -> list[Condition]:

@@ -174,14 +174,19 @@ class ReplicaSetSpec(Struct, frozen=True):
     template: msgspec.Raw = msgspec.Raw(b"{}")
 
 
-class ReplicaSetStatus(Struct, frozen=True):
+class ReplicasStatus(Struct, frozen=True):
+    """What ReplicaSets, Deployments and StatefulSets all report."""
+
+    observedGeneration: int = 0
     replicas: int = 0
-    fullyLabeledReplicas: int = 0
     readyReplicas: int = 0
     availableReplicas: int = 0
-    terminatingReplicas: int | None = None
-    observedGeneration: int = 0
     conditions: list[Condition] = []
+
+
+class ReplicaSetStatus(ReplicasStatus, frozen=True):
+    fullyLabeledReplicas: int = 0
+    terminatingReplicas: int | None = None
 
 
 class ReplicaSet(Struct, frozen=True):
@@ -222,16 +227,11 @@ class DeploymentSpec(ReplicaSetSpec, frozen=True):
     progressDeadlineSeconds: int | None = 600
 
 
-class DeploymentStatus(Struct, frozen=True):
-    observedGeneration: int = 0
-    replicas: int = 0
+class DeploymentStatus(ReplicasStatus, frozen=True):
     updatedReplicas: int = 0
-    readyReplicas: int = 0
-    availableReplicas: int = 0
     unavailableReplicas: int = 0
     terminatingReplicas: int | None = None
     collisionCount: int | None = None
-    conditions: list[Condition] = []
 
 
 class Deployment(Struct, frozen=True):

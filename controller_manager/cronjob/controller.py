@@ -85,9 +85,9 @@ class _Round:
         self.children = children
         self.now = now
         self.owner = OwnerKind("batch/v1", "CronJob", found.metadata)
-        self.removals = _history(found, self.owner, children)
-        removed = {action.uid for action in self.removals}
-        self.status, self.events = _status(found, self.owner, children, removed)
+        self.events: list[Action] = []
+        self.removals = self._history()
+        self.status = self._status()
 
     def plan(self) -> Plan:
         found, again = self.found, None
@@ -158,7 +158,7 @@ class _Round:
         work: list[list[Action]] = []
         if self.found.spec.concurrencyPolicy == "Replace":
             uids = {reference.uid for reference in self.status.active}
-            work.append([_removal(self.owner, job) for job in self.children if job.metadata.uid in uids])
+            work.append([self._removal(job) for job in self.children if job.metadata.uid in uids])
             self.status = msgspec.structs.replace(self.status, active=[])
         done, failed = ("SuccessfulCreate", "Created job {name}"), ("FailedCreate", "Error creating job: {error}")
         announce = Announce(self.owner.event_reference(), done, failed)
@@ -171,55 +171,49 @@ class _Round:
         path = f"/apis/batch/v1/namespaces/{namespace}/jobs"
         return [*work, [Create(path, body, exists_is_fine=True, announce=announce)]]
 
+    def _status(self) -> CronJobStatus:
+        """Also notes events about changes. Jobs of users are not active, and those in `removals` go without a word."""
+        old, removed = self.found.status, {action.uid for action in self.removals}
+        known = {each.uid: each for each in old.active if each.uid not in removed}
+        active: list[JobReference] = []
+        success = old.lastSuccessfulTime
+        for job in sorted(self.children, key=lambda job: (job.metadata.creationTimestamp or "", job.metadata.name)):
+            meta, end = job.metadata, job.status.finished
+            if end is None:
+                if SCHEDULED in meta.annotations:
+                    if meta.deletionTimestamp is None or meta.uid in known:  # a replaced one is not active as it ends
+                        version = meta.resourceVersion
+                        new = JobReference("Job", meta.namespace, meta.name, meta.uid, "batch/v1", version)
+                        active.append(known.get(meta.uid) or new)
+                elif meta.deletionTimestamp is None:
+                    message = f"Saw a job that the controller did not create or forgot: {meta.name}"
+                    self._note("Warning", "UnexpectedJob", message)
+                continue
+            if meta.uid in known:
+                self._note("Normal", "SawCompletedJob", f"Saw completed job: {meta.name}, condition: {end.type}")
+            done = job.status.completionTime
+            if end.type == "Complete" and done and timestamps.parse_or(done, 0) > timestamps.parse_or(success, 0):
+                success = done
+        present = {job.metadata.uid for job in self.children}
+        for lost in (each for each in old.active if each.uid not in present):
+            self._note("Normal", "MissingJob", f"Active job went missing: {lost.name}")
+        return CronJobStatus(active, old.lastScheduleTime, success)
 
-def _status(
-    found: CronJob, owner: OwnerKind, children: Sequence[Job], removed: set[str]
-) -> tuple[CronJobStatus, list[Action]]:
-    """Also events about changes. Jobs of users are not active. `removed`: uids of those that go now, without a word."""
-    reference = owner.event_reference()
-    old = found.status
-    known = {each.uid: each for each in old.active if each.uid not in removed}
-    events: list[Action] = []
-    active: list[JobReference] = []
-    success = old.lastSuccessfulTime
-    for job in sorted(children, key=lambda job: (job.metadata.creationTimestamp or "", job.metadata.name)):
-        meta, end = job.metadata, job.status.finished
-        if end is None:
-            if SCHEDULED in meta.annotations:
-                if meta.deletionTimestamp is None or meta.uid in known:  # a replaced one is not active while it ends
-                    version = meta.resourceVersion
-                    new = JobReference("Job", meta.namespace, meta.name, meta.uid, "batch/v1", version)
-                    active.append(known.get(meta.uid) or new)
-            elif meta.deletionTimestamp is None:
-                message = f"Saw a job that the controller did not create or forgot: {meta.name}"
-                events.append(Event(reference, "Warning", "UnexpectedJob", message))
-            continue
-        if meta.uid in known:
-            message = f"Saw completed job: {meta.name}, condition: {end.type}"
-            events.append(Event(reference, "Normal", "SawCompletedJob", message))
-        done = job.status.completionTime
-        if end.type == "Complete" and done and timestamps.parse_or(done, 0) > timestamps.parse_or(success, 0):
-            success = done
-    present = {job.metadata.uid for job in children}
-    for lost in (each for each in old.active if each.uid not in present):
-        events.append(Event(reference, "Normal", "MissingJob", f"Active job went missing: {lost.name}"))
-    return CronJobStatus(active, old.lastScheduleTime, success), events
+    def _history(self) -> list[Delete]:
+        """Deletes finished Jobs beyond the limits, oldest first."""
+        removals: list[Delete] = []
+        spec = self.found.spec
+        limits = {"Complete": spec.successfulJobsHistoryLimit, "Failed": spec.failedJobsHistoryLimit}
+        for kind, limit in limits.items():
+            if limit is None:
+                continue
+            ended = [job for job in self.children if (end := job.status.finished) is not None and end.type == kind]
+            ended.sort(key=lambda job: (job.status.startTime or "~", job.metadata.name))
+            surplus = ended[: max(len(ended) - limit, 0)]
+            removals += [self._removal(job) for job in surplus if job.metadata.deletionTimestamp is None]
+        return removals
 
-
-def _history(found: CronJob, owner: OwnerKind, children: Sequence[Job]) -> list[Delete]:
-    """Deletes finished Jobs beyond the limits, oldest first."""
-    removals: list[Delete] = []
-    limits = {"Complete": found.spec.successfulJobsHistoryLimit, "Failed": found.spec.failedJobsHistoryLimit}
-    for kind, limit in limits.items():
-        if limit is None:
-            continue
-        ended = [job for job in children if (end := job.status.finished) is not None and end.type == kind]
-        ended.sort(key=lambda job: (job.status.startTime or "~", job.metadata.name))
-        surplus = ended[: max(len(ended) - limit, 0)]
-        removals += [_removal(owner, job) for job in surplus if job.metadata.deletionTimestamp is None]
-    return removals
-
-
-def _removal(owner: OwnerKind, job: Job) -> Delete:
-    done, failed = ("SuccessfulDelete", "Deleted job {name}"), ("FailedDelete", "Deleted job: {error}")
-    return Delete(job.metadata.path(JOBS), job.metadata.uid, announce=Announce(owner.event_reference(), done, failed))
+    def _removal(self, job: Job) -> Delete:
+        done, failed = ("SuccessfulDelete", "Deleted job {name}"), ("FailedDelete", "Deleted job: {error}")
+        announce = Announce(self.owner.event_reference(), done, failed)
+        return Delete(job.metadata.path(JOBS), job.metadata.uid, announce=announce)

@@ -19,7 +19,7 @@ from controller_manager.daemonset.rollout import DaemonRollout, Moves, NodePods,
 from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
 from controller_manager.views import Node, Pod, next_available
 from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Create, Delete, Event, Patch, Plan, merge_status, soonest
+from kubeclient.plan import NOTHING, Action, Create, Delete, Event, Patch, Plan, soonest
 from kubeclient.runner import Controller
 
 COLLECTION, PODS = "/apis/apps/v1/daemonsets", "/api/v1/pods"
@@ -116,7 +116,7 @@ class DaemonSetController(Controller):
         for pod in wanted.ended:
             wait = self._wait(found.metadata.uid, pod, now) if pod.status.phase == "Failed" else 0.0
             if wait > 0:
-                again = min(wait, again or wait)
+                again = soonest(wait, again)
                 continue
             place = f"{pod.metadata.namespace}/{pod.metadata.name} on node {node_of(pod)}"
             told = "Normal", "SucceededDaemonPod", f"Found succeeded daemon pod {place}, will try to delete it"
@@ -145,10 +145,7 @@ class DaemonSetController(Controller):
         found, old = view.found, view.found.status
         collisions, generation = past.collisions or old.collisionCount, found.metadata.generation
         new = replace(old, **counts(view, places), observedGeneration=generation, collisionCount=collisions)
-        if new == old:
-            return []
-        path = found.metadata.path(COLLECTION)
-        return [merge_status(path, conditions.status_json(new), found.metadata.resourceVersion)]
+        return conditions.status_change(found, COLLECTION, new)
 
 
 def _placing(node: Node) -> tuple[Any, ...]:

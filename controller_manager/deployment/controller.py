@@ -77,6 +77,7 @@ class _Round:
         self.set_path = f"/apis/apps/v1/namespaces/{meta.namespace}/replicasets"
         self.sets, self.claims = claim(self.owner, deployment.spec.selector, nearby(sets, meta), REPLICA_SETS)
         self.current, self.old = revisions.split(deployment, self.sets)
+        _, self.most = rollout.bounds(deployment)
 
     def plan(self, refusal: StatusError | None) -> Plan:
         deployment = self.deployment
@@ -141,7 +142,7 @@ class _Round:
         """`refusal`: why it could not be made in the last round."""
         deployment, revision = self.deployment, revisions.next_revision(self.old)
         size = rollout.grown(deployment, 0, self.old)
-        body = revisions.new_replica_set(deployment, revision, size, self._maximum())
+        body = revisions.new_replica_set(deployment, revision, size, self.most)
         name, failed = body["metadata"]["name"], "ReplicaSetCreateError"
         # The refusal alone is no collision: if an answer was lost, the name is that of our own ReplicaSet.
         if refusal is not None and self._all_sets.get(f"{deployment.metadata.namespace}/{name}") is not None:
@@ -164,11 +165,7 @@ class _Round:
             return []
         meta, revision = self.current.metadata, revisions.next_revision(self.old)
         steps: list[Sequence[Action]] = []
-        wanted = revisions.annotations_for(self.deployment, meta.annotations, revision, self._maximum())
-        # These annotations are written together with new sizes; a change of them alone would look like a resize.
-        for noted in (revisions.DESIRED, revisions.MAXIMUM):
-            if noted in meta.annotations:
-                wanted[noted] = meta.annotations[noted]
+        wanted = revisions.annotations_for(self.deployment, meta.annotations, revision, self.most)
         change: dict[str, Any] = {}
         if wanted != meta.annotations:
             change["metadata"] = {"annotations": wanted}
@@ -179,11 +176,6 @@ class _Round:
         if status.has_deadline(self.deployment) and condition(self.deployment.status.conditions, "Progressing") is None:
             steps.append(self._note_progress("FoundNewReplicaSet", f'Found new replica set "{meta.name}"'))
         return [*steps, *self._note_revision(max(revision, revisions.revision_of(meta.annotations)))]
-
-    def _maximum(self) -> int:
-        """How many pods there may be during a roll-out."""
-        replicas = self.deployment.spec.replicas
-        return replicas + rollout.bounds(self.deployment.spec.strategy, replicas).surge
 
     def _note_revision(self, revision: int) -> list[Sequence[Action]]:
         if self.deployment.metadata.annotations.get(revisions.REVISION) == str(revision):
@@ -211,7 +203,7 @@ class _Round:
         """Writes sizes of ReplicaSets and their notes about the Deployment's. Upstream writes and tells each stage."""
         by_name = {rs.metadata.name: rs for rs in self.sets}
         replicas = self.deployment.spec.replicas
-        notes = {revisions.DESIRED: str(replicas), revisions.MAXIMUM: str(self._maximum())}
+        notes = {revisions.DESIRED: str(replicas), revisions.MAXIMUM: str(self.most)}
         steps: list[Sequence[Action]] = []
         for name, size in (pair for sizes in stages for pair in sizes.items()):
             rs = by_name[name]
@@ -230,9 +222,7 @@ class _Round:
         return Event(self.owner.event_reference(), "Normal", "ScalingReplicaSet", text)
 
     def _status(self, in_progress: bool) -> list[Sequence[Action]]:
-        new = status.counts(self.deployment, self.current, self.sets)
-        marked = status.with_conditions(self.deployment, self.current, self.sets, new, self.now, in_progress)
-        new = replace(new, conditions=marked)
+        new = status.with_conditions(self.deployment, self.current, self.sets, self.now, in_progress)
         old = self.deployment.status
         if new == replace(old, terminatingReplicas=old.terminatingReplicas or 0):
             return []

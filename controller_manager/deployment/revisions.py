@@ -56,8 +56,9 @@ def annotations_for(deployment: Deployment, existing: dict[str, str], revision: 
             history = [entry for entry in existing.get(HISTORY, "").split(",") if entry]
             result[HISTORY] = ",".join([*history, str(before)])
         result[REVISION] = str(revision)
-    result[DESIRED] = str(deployment.spec.replicas)
-    result[MAXIMUM] = str(maximum)
+    # These annotations change together with new sizes; a change of them alone would look like a resize.
+    result.setdefault(DESIRED, str(deployment.spec.replicas))
+    result.setdefault(MAXIMUM, str(maximum))
     return result
 
 

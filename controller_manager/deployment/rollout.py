@@ -5,40 +5,34 @@ maxUnavailable available. Old sets lose unavailable pods first, since that does 
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from component_base.rounding import half_away_from_zero
 from controller_manager.deployment.revisions import DESIRED, MAXIMUM
-from controller_manager.views import Deployment, ReplicaSet, RollingUpdate, Strategy, number_in, scaled
+from controller_manager.views import Deployment, ReplicaSet, RollingUpdate, number_in, scaled
 
 
-@dataclass(frozen=True, slots=True)
-class Bounds:
-    surge: int
-    unavailable: int
-
-
-def bounds(strategy: Strategy[RollingUpdate], replicas: int) -> Bounds:
+def bounds(deployment: Deployment) -> tuple[int, int]:
+    """How many pods must be available during a roll-out, and how many there may be."""
+    strategy, replicas = deployment.spec.strategy, deployment.spec.replicas
     if strategy.type != "RollingUpdate":
-        return Bounds(0, 0)
-    rolling = strategy.rollingUpdate
-    surge = scaled(rolling.maxSurge if rolling else "25%", replicas, round_up=True)
-    unavailable = scaled(rolling.maxUnavailable if rolling else "25%", replicas, round_up=False)
+        return replicas, replicas
+    rolling = strategy.rollingUpdate or RollingUpdate()
+    surge = scaled(rolling.maxSurge, replicas, round_up=True)
+    unavailable = scaled(rolling.maxUnavailable, replicas, round_up=False)
     if surge == 0 and unavailable == 0:
         unavailable = 1  # neither may be zero, or the roll-out could not take its first step
-    return Bounds(surge, min(unavailable, replicas))
+    return max(replicas - unavailable, 0), replicas + surge
 
 
 def grown(deployment: Deployment, size: int, old: Sequence[ReplicaSet]) -> int:
     """The next size of the current ReplicaSet, which has `size` replicas, within the limit for all pods together."""
-    replicas = deployment.spec.replicas
-    room = replicas + bounds(deployment.spec.strategy, replicas).surge - size - sum(rs.spec.replicas for rs in old)
-    return min(replicas, size + max(0, room))
+    _, most = bounds(deployment)
+    return min(deployment.spec.replicas, max(size, most - sum(rs.spec.replicas for rs in old)))
 
 
 def shrunk(deployment: Deployment, current: ReplicaSet, old: Sequence[ReplicaSet]) -> tuple[dict[str, int], ...]:
     """Changed sizes of old ReplicaSets: first without unavailable pods, then without what the current one replaces."""
-    least = deployment.spec.replicas - bounds(deployment.spec.strategy, deployment.spec.replicas).unavailable
+    least, _ = bounds(deployment)
     sizes = {rs.metadata.name: rs.spec.replicas for rs in old}
     unavailable = {rs.metadata.name: rs.spec.replicas - rs.status.availableReplicas for rs in old}
     spare = sum(sizes.values()) + current.status.availableReplicas - least
@@ -68,8 +62,8 @@ def is_scaling(deployment: Deployment, sets: Sequence[ReplicaSet]) -> bool:
 def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> dict[str, int]:
     """Divides a change of `replicas` in a roll-out among the ReplicaSets with pods, in proportion to their sizes."""
     active = [rs for rs in sets if rs.spec.replicas > 0]
-    replicas = deployment.spec.replicas
-    allowed = replicas + bounds(deployment.spec.strategy, replicas).surge if replicas else 0
+    _, most = bounds(deployment)
+    allowed = most if deployment.spec.replicas else 0
     total = sum(rs.spec.replicas for rs in active)
     to_add = allowed - total
     # When growing, the newest among equals comes first.

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from apimachinery import timestamps
 from controller_manager import conditions
@@ -33,13 +34,11 @@ def counts(deployment: Deployment, current: ReplicaSet | None, sets: Sequence[Re
         unavailableReplicas=max(0, wanted - available),
         terminatingReplicas=sum(rs.status.terminatingReplicas or 0 for rs in sets),
         collisionCount=deployment.status.collisionCount,
-        conditions=deployment.status.conditions,
     )
 
 
 def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
-    is_seen = status.observedGeneration >= deployment.metadata.generation
-    return is_seen and status.updatedReplicas == status.replicas == status.availableReplicas == deployment.spec.replicas
+    return status.updatedReplicas == status.replicas == status.availableReplicas == deployment.spec.replicas
 
 
 def has_deadline(deployment: Deployment) -> bool:
@@ -58,28 +57,23 @@ def deadline_left(deployment: Deployment, now: float) -> float | None:
 
 
 def with_conditions(
-    deployment: Deployment,
-    current: ReplicaSet | None,
-    sets: Sequence[ReplicaSet],
-    new: DeploymentStatus,
-    now: float,
-    in_progress: bool,
-) -> list[Condition]:
+    deployment: Deployment, current: ReplicaSet | None, sets: Sequence[ReplicaSet], now: float, in_progress: bool
+) -> DeploymentStatus:
     """`in_progress`: the Deployment rolls out, so progress and failures are judged, too."""
-    least = deployment.spec.replicas - bounds(deployment.spec.strategy, deployment.spec.replicas).unavailable
+    new = counts(deployment, current, sets)
+    least, _ = bounds(deployment)
     available = ENOUGH if new.availableReplicas >= least else SCARCE
     result = _updated(deployment.status.conditions, available, now)
     if not in_progress:
-        return result
+        return replace(new, conditions=result)
     if has_deadline(deployment):
         result = _with_progress(deployment, current, new, result, now)
     else:
         result = conditions.without(result, "Progressing")
     ordered = [current, *sets] if current is not None else sets
     failure = next((f for rs in ordered if (f := condition(rs.status.conditions, "ReplicaFailure"))), None)
-    if failure is not None:
-        return _updated(result, failure, now)
-    return conditions.without(result, "ReplicaFailure")
+    result = conditions.without(result, "ReplicaFailure") if failure is None else _updated(result, failure, now)
+    return replace(new, conditions=result)
 
 
 def _with_progress(
@@ -114,12 +108,12 @@ def _updated(known: Sequence[Condition], new: Condition, now: float, touch: bool
     Nothing changes if status and reason are the same, unless `touch` is set.
     """
     when = timestamps.format(now)
-    old = condition(list(known), new.type)
+    old = condition(known, new.type)
     if old is not None and (old.status, old.reason) == (new.status, new.reason) and not touch:
         return list(known)
     moved = when if old is None or old.status != new.status else old.lastTransitionTime
-    new = msgspec.structs.replace(new, lastUpdateTime=when, lastTransitionTime=moved)
-    return [*(one for one in known if one.type != new.type), new]
+    new = replace(new, lastUpdateTime=when, lastTransitionTime=moved)
+    return [*conditions.without(known, new.type), new]
 
 
 def progress_note(deployment: Deployment, reason: str, message: str, now: float) -> list[Condition]:

@@ -17,10 +17,10 @@ from apimachinery import timestamps
 from apimachinery.errors import StatusError
 from controller_manager.conditions import set_condition, to_json
 from controller_manager.disruption.health import DELETION_TIMEOUT, Budget, BudgetHealth, BudgetStatus, assess
-from controller_manager.ownership import OwnerKind
 from controller_manager.statefulset.identity import StatefulSet
 from controller_manager.views import Condition, Deployment, Pod, ReplicaSet, ReplicationController, condition
 from kubeclient.discovery import Kinds
+from kubeclient.events import reference_to
 from kubeclient.informer import Informer, Informers
 from kubeclient.plan import NOTHING, Action, Event, Patch, Plan, merge_status
 from kubeclient.rest import RestClient
@@ -64,7 +64,7 @@ class DisruptionController(Controller):
             return NOTHING if pod is None else self._judge(pod, now)
         if budget is None:
             return NOTHING
-        owner = OwnerKind("policy/v1", "PodDisruptionBudget", budget.metadata)
+        reference = reference_to("policy/v1", "PodDisruptionBudget", budget.metadata)
         pods = self._covered(budget)
 
         def scale(pod: Pod) -> tuple[str, int]:
@@ -80,8 +80,8 @@ class DisruptionController(Controller):
         try:
             health = assess(budget, pods, scale, now)
         except ValueError as error:
-            return _failed(budget, owner, str(error), now)
-        return Plan([_change(budget, health, now), _events(budget, owner, pods, health)], health.recheck)
+            return _failed(budget, reference, str(error), now)
+        return Plan([_change(budget, health, now), _events(budget, reference, pods, health)], health.recheck)
 
     async def prepare(self, key: str) -> None:
         budget = self._budgets.get(key)
@@ -140,8 +140,7 @@ class DisruptionController(Controller):
         if len(budgets := self._covering(pod)) > 1:
             text = f'Pod "{meta.namespace}"/"{meta.name}" matches multiple PodDisruptionBudgets.  '
             text += f'Chose "{budgets[0].metadata.name}" arbitrarily.'
-            reference = OwnerKind("v1", "Pod", meta).event_reference()
-            events.append(Event(reference, "Warning", "MultiplePodDisruptionBudgets", text))
+            events.append(Event(reference_to("v1", "Pod", meta), "Warning", "MultiplePodDisruptionBudgets", text))
         if (mark := _stale_mark(pod)) is None:
             return Plan([events])
         left = timestamps.parse_or(mark.lastTransitionTime, now) + DELETION_TIMEOUT - now
@@ -161,8 +160,7 @@ def _stale_mark(pod: Pod) -> Condition | None:
     return mark if pod.is_active else None
 
 
-def _events(budget: Budget, owner: OwnerKind, pods: Sequence[Pod], health: BudgetHealth) -> list[Action]:
-    reference = owner.event_reference()
+def _events(budget: Budget, reference: dict[str, Any], pods: Sequence[Pod], health: BudgetHealth) -> list[Action]:
     events: list[Action] = []
     if not pods:
         events.append(Event(reference, "Normal", "NoPods", "No matching pods found"))
@@ -172,11 +170,9 @@ def _events(budget: Budget, owner: OwnerKind, pods: Sequence[Pod], health: Budge
             'correctly. To account for these pods please set ".spec.minAvailable" to an integer value.'
         )
         events.append(Event(reference, "Warning", "UnmanagedPods", message))
-    meta = budget.metadata
-    message = f"Pod was expected by PDB {meta.namespace}/{meta.name} to be deleted but it wasn't"
+    message = f"Pod was expected by PDB {budget.metadata.key} to be deleted but it wasn't"
     for pod in health.overdue:
-        subject = OwnerKind("v1", "Pod", pod.metadata).event_reference()
-        events.append(Event(subject, "Warning", "NotDeleted", message))
+        events.append(Event(reference_to("v1", "Pod", pod.metadata), "Warning", "NotDeleted", message))
     return events
 
 
@@ -189,20 +185,20 @@ def _change(budget: Budget, health: BudgetHealth, now: float) -> list[Action]:
     if new == budget.status:
         return []
     body = msgspec.to_builtins(new)
-    body["conditions"] = [_as_json(each) for each in new.conditions]
+    body["conditions"] = _as_json(marked)
     gone: dict[str, Any] = dict.fromkeys(budget.status.disruptedPods.keys() - health.disrupted.keys())
     body["disruptedPods"] = {**gone, **health.disrupted}
     return [merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)]
 
 
-def _failed(budget: Budget, owner: OwnerKind, message: str, now: float) -> Plan:
+def _failed(budget: Budget, reference: dict[str, Any], message: str, now: float) -> Plan:
     """While the required number is unknown, nothing may be evicted."""
     marked = _marked(budget, "False", "SyncFailed", message, budget.status.observedGeneration, now)
     text = f"Failed to calculate the number of expected pods: {message}"
-    event = Event(owner.event_reference(), "Warning", "CalculateExpectedPodCountFailed", text)
+    event = Event(reference, "Warning", "CalculateExpectedPodCountFailed", text)
     if budget.status.disruptionsAllowed == 0 and marked == budget.status.conditions:
         return Plan(requeue_after=RETRY_SECONDS)
-    body = {"disruptionsAllowed": 0, "conditions": [_as_json(each) for each in marked]}
+    body = {"disruptionsAllowed": 0, "conditions": _as_json(marked)}
     told = merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)
     return Plan([[told], [event]], RETRY_SECONDS)
 
@@ -213,5 +209,5 @@ def _marked(budget: Budget, status: str, reason: str, message: str, generation: 
     return set_condition(budget.status.conditions, mark, now)
 
 
-def _as_json(mark: Condition) -> dict[str, Any]:
-    return {"message": "", **to_json([mark])[0]}
+def _as_json(marks: Sequence[Condition]) -> list[dict[str, Any]]:
+    return [{"message": "", **one} for one in to_json(marks)]

@@ -19,19 +19,16 @@ Entry = tuple[float, int]
 
 @dataclass(slots=True)
 class History:
-    """Demanded sizes, and changes that were made."""
+    """Demanded sizes, and changes that were made: negative ones if the target has shrunk."""
 
     wanted: list[Entry] = field(default_factory=list)
-    added: list[Entry] = field(default_factory=list)
-    removed: list[Entry] = field(default_factory=list)
+    changes: list[Entry] = field(default_factory=list)
 
     def note(self, replicas: int, now: float) -> None:
         self.wanted = [one for one in self.wanted if one[0] >= now - LONGEST_WINDOW] + [(now, replicas)]
 
     def scaled(self, before: int, after: int, now: float) -> None:
-        self.added = [one for one in self.added if one[0] > now - LONGEST_PERIOD]
-        self.removed = [one for one in self.removed if one[0] > now - LONGEST_PERIOD]
-        (self.added if after > before else self.removed).append((now, abs(after - before)))
+        self.changes = [one for one in self.changes if one[0] > now - LONGEST_PERIOD] + [(now, after - before)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,9 +107,7 @@ def _limit(current: int, rules: Rules, direction: int, history: History, now: fl
         return current
     sizes = []
     for policy in rules.policies:
-        since = now - policy.periodSeconds
-        start = current - sum(count for at, count in history.added if at > since)
-        start += sum(count for at, count in history.removed if at > since)
+        start = current - sum(change for at, change in history.changes if at > now - policy.periodSeconds)
         if policy.type == "Pods":
             sizes.append(start + direction * policy.value)
         elif direction > 0:

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from apimachinery import timestamps
-from controller_manager.horizontalpodautoscaler.views import Container, Pod, milli
+from controller_manager.horizontalpodautoscaler.views import Pod, milli
 from controller_manager.views import condition, is_true
 
 MAX_REPLICAS = (1 << 31) - 1
@@ -181,15 +181,17 @@ def by_share(value: int, target: int, current: int, tolerance: Tolerance) -> Pro
 
 def request(pod: Pod, container: str, resource: str) -> int:
     """What a pod requests, or one container if it is named. Raises Unknown if there is none."""
+    sidecars = [one for one in pod.spec.initContainers if one.restartPolicy == "Always"]
+    working = [*pod.spec.containers, *sidecars]
     whole = (pod.spec.resources.requests if pod.spec.resources else None) or {}
     if whole.keys() & {"cpu", "memory"} and not container:
         if resource in whole:
             return milli(whole[resource])
-        parts = [requests[resource] for one in _working(pod) if resource in (requests := one.resources.requests or {})]
+        parts = [requests[resource] for one in working if resource in (requests := one.resources.requests or {})]
         if parts:
             return sum(map(milli, parts))
         raise Unknown(f"missing pod-level request for {resource} in Pod {pod.metadata.name}")
-    found = [one for one in _working(pod) if container in ("", one.name)]
+    found = [one for one in working if container in ("", one.name)]
     if not found and container:
         raise Unknown(f"container {container} not found in Pod {pod.metadata.name}")
     for one in found:
@@ -198,10 +200,5 @@ def request(pod: Pod, container: str, resource: str) -> int:
     return sum(milli((one.resources.requests or {})[resource]) for one in found)
 
 
-def _working(pod: Pod) -> list[Container]:
-    """The containers that run at the same time, including sidecars."""
-    return [*pod.spec.containers, *(one for one in pod.spec.initContainers if one.restartPolicy == "Always")]
-
-
 def _ceil(replicas: float) -> int:
-    return MAX_REPLICAS if replicas > MAX_REPLICAS else math.ceil(replicas)
+    return math.ceil(min(replicas, MAX_REPLICAS))

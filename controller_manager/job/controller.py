@@ -95,23 +95,18 @@ class JobController(Controller):
         if (change := _change(job.status, status)) is not None:
             batches.append([merge_status(job.metadata.path(COLLECTION), change, job.metadata.resourceVersion)])
             batches.append(_events(owner, job.status, status))
-        batches += self._work(job, owner, tally, found, wanted, released)
-        return Plan(batches, soonest(wanted.wait, deadline(job, now) if found is None else None))
 
-    def _work(
-        self, job: Job, owner: OwnerKind, tally: Tally, found: Condition | None, wanted: Moves, released: list[Pod]
-    ) -> list[Sequence[Action]]:
-        path = f"/api/v1/namespaces/{job.metadata.namespace}/pods"
-
-        def deletions(pods: Sequence[Pod]) -> list[Action]:
-            return [Delete(f"{path}/{p.metadata.name}", p.metadata.uid, announce=owner.removes) for p in pods]
+        def deletions(going: Sequence[Pod]) -> list[Action]:
+            return [Delete(p.metadata.path("/api/v1/pods"), p.metadata.uid, announce=owner.removes) for p in going]
 
         if found is not None:
             # Deletes pods before it removes their finalizer, so that no pod runs untracked.
-            return [deletions(tally.active), release(released)]
+            return Plan([*batches, deletions(tally.active), release(released)], wanted.wait)
+        path = f"/api/v1/namespaces/{job.metadata.namespace}/pods"
         new = [Create(path, body, announce=owner.makes) for body in wanted.create]
         # Removes the finalizer first: surplus pods must not count as failed.
-        return [release(released), release(wanted.remove), deletions(wanted.remove), new]
+        batches += [release(released), release(wanted.remove), deletions(wanted.remove), new]
+        return Plan(batches, soonest(wanted.wait, deadline(job, now)))
 
 
 def _left_alone(pod: Pod) -> list[str]:

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 
 from apimachinery import timestamps
 from controller_manager.job.views import FAILURES, IGNORED_FAILURES, ExitCodes, FailurePolicy, Job
-from controller_manager.views import ContainerStatus, Pod, condition, number_in
+from controller_manager.views import Pod, condition, number_in
 
 FIRST_DELAY, MAX_DELAY = 10.0, 600.0
 
@@ -31,11 +31,10 @@ def judge(policy: FailurePolicy | None, pod: Pod) -> PodFailureOutcome:
     place = f"{pod.metadata.namespace}/{pod.metadata.name}"
     for number, rule in enumerate((policy.rules if policy else None) or ()):
         if rule.onExitCodes is not None:
-            status = _by_exit_code(pod, rule.onExitCodes)
-            if status is None or status.state.terminated is None:
+            if (ended := _by_exit_code(pod, rule.onExitCodes)) is None:
                 continue
-            code = status.state.terminated.exitCode
-            cause = f"Container {status.name} for pod {place} failed with exit code {code}"
+            name, code = ended
+            cause = f"Container {name} for pod {place} failed with exit code {code}"
         else:
             patterns = {(p.type, p.status) for p in rule.onPodConditions}
             found = next((c for c in pod.status.conditions if (c.type, c.status) in patterns), None)
@@ -47,13 +46,13 @@ def judge(policy: FailurePolicy | None, pod: Pod) -> PodFailureOutcome:
     return PodFailureOutcome()
 
 
-def _by_exit_code(pod: Pod, wanted: ExitCodes) -> ContainerStatus | None:
+def _by_exit_code(pod: Pod, wanted: ExitCodes) -> tuple[str, int] | None:
     for status in [*pod.status.containerStatuses, *pod.status.initContainerStatuses]:
         ended = status.state.terminated
         if ended is None or ended.exitCode == 0 or wanted.containerName not in (None, status.name):
             continue
         if (ended.exitCode in wanted.values) == (wanted.operator == "In"):
-            return status
+            return status.name, ended.exitCode
     return None
 
 

@@ -12,7 +12,7 @@ from controller_manager.job.views import FAILURES, FINALIZER, IGNORED_FAILURES, 
 from controller_manager.ownership import OwnerKind
 from controller_manager.replicaset.controller import first_to_go
 from controller_manager.views import Pod, decoded
-from kubeclient.plan import Patch
+from kubeclient.plan import Patch, soonest
 
 #: The most creations or deletions in one plan, as in upstream.
 BURST = 500
@@ -60,16 +60,14 @@ def _by_index(tally: Tally, owner: OwnerKind, template: Obj, missing: int, only_
     excluded = tally.succeeded_indexes | tally.failed_indexes
     excluded |= {index for pod in present if (index := indexes.index_of(pod)) is not None}
     result = Moves()
-    waits = []
     for index in islice((i for i in range(job.spec.completions or 0) if i not in excluded), missing):
         before = tally.last_failures.get(index)
         if before is not None:
             wait = delay(all_failures_of(before) + 1, finish_time(before, tally.now), tally.now)
             if wait > 0:
-                waits.append(wait)
+                result.wait = soonest(result.wait, wait)
                 continue
         result.create.append(pod_for(job, owner, template, index, before))
-    result.wait = min(waits, default=None)
     return result
 
 

@@ -21,7 +21,7 @@ from controller_manager import conditions, views
 from controller_manager.ownership import OwnerKind, by_controller, claim, controlled, enqueue_owners, nearby
 from controller_manager.views import Pod, condition
 from kubeclient.informer import Informer, Informers
-from kubeclient.plan import NOTHING, Action, Create, Delete, Plan, merge_status
+from kubeclient.plan import NOTHING, Action, Create, Delete, Plan
 from kubeclient.runner import Controller
 from kubeclient.views import LabelSelector
 
@@ -95,8 +95,7 @@ class ReplicaSetController(Controller):
 
     def _status(self, found: Any, owned: list[Pod], active: list[Pod], failure: str, now: float) -> list[Action]:
         labels = (views.decoded(found.spec.template).get("metadata") or {}).get("labels") or {}
-        old: views.ReplicaSetStatus = found.status
-        marked = old.conditions
+        marked = found.status.conditions
         if not failure:
             marked = conditions.without(marked, "ReplicaFailure")
         elif condition(marked, "ReplicaFailure") is None:
@@ -115,10 +114,7 @@ class ReplicaSetController(Controller):
             observedGeneration=found.metadata.generation,
             conditions=marked,
         )
-        if new == old:
-            return []
-        path, version = found.metadata.path(self._kind.collection), found.metadata.resourceVersion
-        return [merge_status(path, conditions.status_json(new), version)]
+        return conditions.status_change(found, self._kind.collection, new)
 
 
 def selector_of(found: Any) -> LabelSelector:

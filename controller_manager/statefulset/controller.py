@@ -18,7 +18,7 @@ from controller_manager.statefulset.rollout import MAX_NEW, Moves, StatefulRollo
 from controller_manager.views import Pod, decoded, next_available
 from kubeclient.agreements.volumes import CLAIMS, Claim
 from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Announce, Batches, Create, Delete, Event, Patch, Plan, merge_status
+from kubeclient.plan import NOTHING, Action, Announce, Batches, Create, Delete, Event, Patch, Plan
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
 
@@ -67,10 +67,8 @@ class StatefulSetController(Controller):
         known = {revision.metadata.name: revision for revision in revisions}
         current = found.status.currentRevision if found.status.currentRevision in known else past.name
         view = StatefulRollout(found, current, past.name, now)
-        change: list[Action] = []
-        if (shown := status(view, pods, past.collisions)) != found.status:
-            path, version = found.metadata.path(COLLECTION), found.metadata.resourceVersion
-            change.append(merge_status(path, conditions.status_json(shown), version))
+        shown = status(view, pods, past.collisions)
+        change = conditions.status_change(found, COLLECTION, shown)
         if found.metadata.deletionTimestamp is not None:
             return Plan([pod_claims, change])
         # Adopted pods count only when the watch shows the adoption.

@@ -4,7 +4,7 @@ from msgspec import Struct, to_builtins
 
 from apimachinery import Obj
 from controller_manager.ownership import OwnerKind
-from controller_manager.views import Condition, Pod, ReplicaSetSpec, Strategy
+from controller_manager.views import Pod, ReplicaSetSpec, ReplicasStatus, Strategy
 from kubeclient.agreements.volumes import Claim
 from kubeclient.plan import Patch
 from kubeclient.rest import MERGE
@@ -35,17 +35,12 @@ class StatefulSetSpec(ReplicaSetSpec, frozen=True):
     ordinals: Ordinals | None = None
 
 
-class StatefulSetStatus(Struct, frozen=True):
-    observedGeneration: int = 0
-    replicas: int = 0
-    readyReplicas: int = 0
+class StatefulSetStatus(ReplicasStatus, frozen=True):
     currentReplicas: int = 0
     updatedReplicas: int = 0
-    availableReplicas: int = 0
     currentRevision: str = ""
     updateRevision: str = ""
     collisionCount: int | None = None
-    conditions: list[Condition] = []
 
 
 class StatefulSet(Struct, frozen=True):
@@ -131,7 +126,9 @@ def is_leaving(claim: Claim, owner: OwnerKind, pod: str) -> bool:
     if claim.metadata.deletionTimestamp is not None:
         return True
     references = claim.metadata.ownerReferences
-    return any(_names(r, "Pod", pod) or (_is_of_set(r, owner) and r.uid != owner.meta.uid) for r in references)
+    return any(
+        (r.kind, r.name) == ("Pod", pod) or (_is_of_set(r, owner) and r.uid != owner.meta.uid) for r in references
+    )
 
 
 def has_other_controller(found: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim) -> bool:
@@ -157,20 +154,15 @@ def retain(found: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim, condemn
     if {(r.uid, r.controller) for r in ours} == {(one.meta.uid, True) for one in wanted}:
         return None
     others = [to_builtins(reference) for reference in references if reference not in ours]
-    meta = claim.metadata
     owners = [*others, *(one.reference() for one in wanted)]
-    body = {"metadata": {"resourceVersion": meta.resourceVersion, "ownerReferences": owners}}
-    return Patch(f"/api/v1/namespaces/{meta.namespace}/persistentvolumeclaims/{meta.name}", body, MERGE)
+    body = {"metadata": {"resourceVersion": claim.metadata.resourceVersion, "ownerReferences": owners}}
+    return Patch(claim.path, body, MERGE)
 
 
 def _is_ours(reference: OwnerReference, owner: OwnerKind, pod: Pod) -> bool:
     """Also if an earlier set or pod of the same name is meant."""
-    return _is_of_set(reference, owner) or _names(reference, "Pod", pod.metadata.name)
+    return _is_of_set(reference, owner) or (reference.kind, reference.name) == ("Pod", pod.metadata.name)
 
 
 def _is_of_set(reference: OwnerReference, owner: OwnerKind) -> bool:
-    return reference.apiVersion == owner.api_version and _names(reference, owner.kind, owner.meta.name)
-
-
-def _names(reference: OwnerReference, kind: str, name: str) -> bool:
-    return (reference.kind, reference.name) == (kind, name)
+    return (reference.apiVersion, reference.kind, reference.name) == (owner.api_version, owner.kind, owner.meta.name)

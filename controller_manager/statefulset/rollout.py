@@ -51,10 +51,6 @@ class StatefulRollout:
         return self.current if number < self.found.start + below else self.update
 
 
-def running(pod: Pod) -> bool:
-    return pod.status.phase == "Running" and pod.is_ready
-
-
 def moves(view: StatefulRollout, pods: Sequence[Pod]) -> Moves:
     found = view.found
     result = Moves()
@@ -139,7 +135,7 @@ def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves
 def status(view: StatefulRollout, pods: Sequence[Pod], collisions: int) -> StatefulSetStatus:
     found = view.found
     alive = [pod for pod in pods if pod.metadata.deletionTimestamp is None]
-    ready = [pod for pod in pods if running(pod)]
+    ready = [pod for pod in pods if pod.status.phase == "Running" and pod.is_ready]
     current, updated = (sum(revision_of(pod) == revision for pod in alive) for revision in (view.current, view.update))
     name = view.current
     rolls = found.spec.updateStrategy.type == "RollingUpdate"  # otherwise nobody says that a roll-out is complete

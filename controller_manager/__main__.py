@@ -17,26 +17,26 @@ from serving.component import load_client, run_component, run_program
 USER_AGENT = "kube-controller-manager"
 
 
-def resource_metrics(values: Values, client: RestClient, clock: Clock) -> ResourceMetricsApi:
+def kubelet_connections(values: Values, client: RestClient, clock: Clock) -> KubeletConnections:
     """Shows kubelets the same client certificate or token that this process shows to the apiserver."""
     flags = ("kubelet-certificate-authority", "cluster-signing-kubelet-serving-cert-file", "cluster-signing-cert-file")
     flag = next((flag for flag in flags if values[flag]), "")
     authority = content_of(values, flag) if flag else client.config.ca
-    config = replace(client.config, ca=authority, tls_server_name=None)
-    return ResourceMetricsApi(client, Kubelets(KubeletConnections(config, clock), clock))
+    return KubeletConnections(replace(client.config, ca=authority, tls_server_name=None), clock)
 
 
 async def serve(values: Values, stop: asyncio.Event) -> int:
     clock = SystemClock()
     client = load_client(PROGRAM, values, USER_AGENT)
-    metrics = resource_metrics(values, client, clock)
+    connections = kubelet_connections(values, client, clock)
+    metrics = ResourceMetricsApi(client, Kubelets(connections, clock).uses)
     accounts = Accounts(client, USER_AGENT, clock) if values["use-service-account-credentials"] else None
     make = partial(Manager, values, client, clock, accounts.client if accounts else None)
     make()  # flags that it refuses end the process before it waits for its Lease
     try:
         return await run_component(PROGRAM, values, client, clock, stop, lambda: control(make, clock), metrics)
     finally:
-        await metrics.close()
+        await connections.close()
         if accounts is not None:
             await accounts.close()
 

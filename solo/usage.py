@@ -4,6 +4,7 @@ import asyncio
 import json
 from collections import defaultdict
 from collections.abc import Mapping
+from functools import partial
 from pathlib import Path
 
 from apimachinery.conditions import is_true
@@ -14,7 +15,6 @@ from controller_manager.resource_metrics.kubelets import NodeUse, Use
 from kubeclient.rest import RestClient
 from serving.health import HealthApp
 from serving.host import HttpsServer
-from solo import fates
 from solo.players import Players
 from solo.pod_ports import ADDRESS
 
@@ -25,30 +25,15 @@ SERVICE = "resource-metrics"
 _API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 
 
-class PlayedUse:
-    """Stands in for the kubelets that `ResourceMetricsApi` asks."""
-
-    def __init__(self, players: Players, clock: Clock) -> None:
-        self._players = players
-        self._clock = clock
-
-    async def uses(self, servers: Mapping[str, str]) -> dict[str, NodeUse]:
-        now = self._clock.now()
-        pods: dict[str, dict[tuple[str, str], dict[str, Use]]] = defaultdict(dict)
-        for pod in self._players.running():
-            meta = pod.metadata
-            pods[pod.spec.nodeName][meta.namespace, meta.name] = used(pod, self._players.script(pod), now)
-        return {name: NodeUse(_sum(pods[name], now), pods[name]) for name in servers}
-
-    async def close(self) -> None:
-        pass
-
-
-def used(pod: fates.Pod, script: fates.Script, now: float) -> dict[str, Use]:
-    """By container: equal parts of what the pod uses."""
-    count = len(pod.spec.containers)
-    use = Use(now, WINDOW_SECONDS, float(script.cpu) / count, script.memory.value() // count)
-    return {container.name: use for container in pod.spec.containers}
+async def played_uses(players: Players, clock: Clock, servers: Mapping[str, str]) -> dict[str, NodeUse]:
+    """Stands in for the kubelets that `ResourceMetricsApi` asks. Containers have equal parts of what their pod uses."""
+    now = clock.now()
+    pods: dict[str, dict[tuple[str, str], dict[str, Use]]] = defaultdict(dict)
+    for pod in players.running():
+        meta, script, count = pod.metadata, players.script(pod), len(pod.spec.containers)
+        use = Use(now, WINDOW_SECONDS, float(script.cpu) / count, script.memory.value() // count)
+        pods[pod.spec.nodeName][meta.namespace, meta.name] = {one.name: use for one in pod.spec.containers}
+    return {name: NodeUse(_sum(pods[name], now), pods[name]) for name in servers}
 
 
 def _sum(pods: Mapping[tuple[str, str], Mapping[str, Use]], now: float) -> Use:
@@ -61,7 +46,7 @@ async def serve(players: Players, client: RestClient, clock: Clock, folder: Path
 
     `folder` has the server's certificate and key.
     """
-    app = HealthApp(api=ResourceMetricsApi(client, PlayedUse(players, clock)))
+    app = HealthApp(api=ResourceMetricsApi(client, partial(played_uses, players, clock)))
     server = HttpsServer(app, ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=clock)
     await server.start()
     service = {"metadata": {"name": SERVICE}, "spec": {"type": "ExternalName", "externalName": "localhost"}}

@@ -5,8 +5,8 @@ An APIService makes the apiserver forward these requests to this port. Every con
 not, since only the last readings are stored.
 """
 
-from collections.abc import Mapping
-from typing import Protocol, TypeVar
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TypeVar
 
 import msgspec
 
@@ -33,15 +33,8 @@ class _Pod(msgspec.Struct, frozen=True):
 T = TypeVar("T")
 #: Up to so many are read one by one. Each autoscaler asks every 15 s, and all Nodes of a large cluster have 40 MB.
 FEW_NODES = 50
-
-
-class Source(Protocol):
-    """Tells what nodes and pods use. `Kubelets` asks those of the nodes."""
-
-    async def uses(self, servers: Mapping[str, str]) -> dict[str, NodeUse]:
-        """The usage of each node in `servers` (kubelets' URLs by node name)."""
-
-    async def close(self) -> None: ...
+#: Gets kubelets' URLs by node name, and tells what these nodes and their pods use, as `Kubelets.uses` does.
+Uses = Callable[[Mapping[str, str]], Awaitable[dict[str, NodeUse]]]
 
 
 class ResourceMetricsApi:
@@ -50,13 +43,10 @@ class ResourceMetricsApi:
     #: Also covers paths that do not exist, so that frequent requests for them do not import the service's other pages.
     prefixes: tuple[str, ...] = ("/apis", "/openapi/")
 
-    def __init__(self, client: RestClient, kubelets: Source) -> None:
+    def __init__(self, client: RestClient, uses: Uses) -> None:
         """`client` may list nodes and pods."""
         self._client = client
-        self._kubelets = kubelets
-
-    async def close(self) -> None:
-        await self._kubelets.close()
+        self._uses = uses
 
     def attributes(self, verb: str, path: str) -> ResourceAttributes | PathAttributes:
         version, namespace, plural, name = _target(path)
@@ -92,11 +82,13 @@ class ResourceMetricsApi:
             raise errors.not_found(KINDS[plural].lower(), GROUP, f"{namespace}/{name}" if namespace else name)
         if "as=Table" in accept:
             return documents.table(items)
-        return documents.one(version, plural, items[0]) if name else documents.many(version, plural, items)
+        if name:
+            return {"kind": KINDS[plural], "apiVersion": f"{GROUP}/{version}", **items[0]}
+        return {"kind": f"{KINDS[plural]}List", "apiVersion": f"{GROUP}/{version}", "metadata": {}, "items": items}
 
     async def _nodes(self, selection: Mapping[str, str]) -> list[Obj]:
         nodes = await self._list("/api/v1/nodes", selection, Listed[NodeWithKubelet])
-        uses = await self._kubelets.uses({node.metadata.name: node.server for node in nodes if node.server})
+        uses = await self._uses({node.metadata.name: node.server for node in nodes if node.server})
         found = []
         for node in sorted(nodes, key=lambda one: one.metadata.name):
             use = uses.get(node.metadata.name)
@@ -113,7 +105,7 @@ class ResourceMetricsApi:
             query = {"resourceVersion": "0", "fieldSelector": fields}
             nodes += await self._list("/api/v1/nodes", query, Listed[NodeWithKubelet])
         servers = {one.metadata.name: one.server for one in nodes if one.metadata.name in wanted and one.server}
-        uses = await self._kubelets.uses(servers)
+        uses = await self._uses(servers)
         found = []
         for pod in sorted(pods, key=lambda one: (one.metadata.namespace, one.metadata.name)):
             meta, use = pod.metadata, uses.get(pod.spec.nodeName)

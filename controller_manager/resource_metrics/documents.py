@@ -47,14 +47,6 @@ def _usage(cpu: float, memory: int) -> Obj:
     return {"cpu": str(Quantity(round(cpu * 1e9))), "memory": str(Quantity.of(memory, BINARY_SI))}
 
 
-def one(version: str, plural: str, item: Obj) -> Obj:
-    return {"kind": KINDS[plural], "apiVersion": f"{GROUP}/{version}", **item}
-
-
-def many(version: str, plural: str, items: Sequence[Obj]) -> Obj:
-    return {"kind": f"{KINDS[plural]}List", "apiVersion": f"{GROUP}/{version}", "metadata": {}, "items": list(items)}
-
-
 def table(items: Sequence[Obj]) -> Obj:
     """What `kubectl get` prints."""
     columns = [

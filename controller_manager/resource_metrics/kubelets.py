@@ -18,8 +18,8 @@ from kubeclient.kubeconfig import KubeConfig, TokenSource
 #: Without an earlier reading, the rate is computed from the container's start, if its age in seconds is between these.
 YOUNGEST, OLDEST = 10.0, 60.0
 
-_CPU = {"node_cpu_usage_seconds": "", "container_cpu_usage_seconds": "container"}
-_MEMORY = {"node_memory_working_set_bytes": "", "container_memory_working_set_bytes": "container"}
+_CPU = ("node_cpu_usage_seconds", "container_cpu_usage_seconds")
+_MEMORY = ("node_memory_working_set_bytes", "container_memory_working_set_bytes")
 
 
 @dataclass(slots=True)
@@ -203,9 +203,6 @@ class Kubelets:
         await asyncio.gather(*(self._renew(name, one) for name, one in known))
         read = ((name, one.before, one.last) for name, one in known if one.last is not None)
         return {name: NodeUse(used(old.node, new.node), used_by_pods(old, new)) for name, old, new in read}
-
-    async def close(self) -> None:
-        await self._connections.close()
 
     async def _renew(self, name: str, one: _Kubelet) -> None:
         async with one.turn:

@@ -57,7 +57,6 @@ class Machines:
         return exposition(now, (now - START) / 4)
 
     async def forget(self, server: str) -> None: ...
-    async def close(self) -> None: ...
 
 
 class Impatient(ManualClock):
@@ -173,7 +172,7 @@ def cluster() -> MemoryApi:
 
 @pytest.mark.parametrize("version", documents.VERSIONS)
 async def test_answers(kubelets: Kubelets, machines: Machines, version: str) -> None:
-    api = ResourceMetricsApi(cluster().client(), kubelets)
+    api = ResourceMetricsApi(cluster().client(), kubelets.uses)
     base = f"/apis/metrics.k8s.io/{version}"
 
     async def ask(path: str, accept: str = "", method: str = "GET", **query: str) -> Any:
@@ -197,7 +196,7 @@ async def test_answers(kubelets: Kubelets, machines: Machines, version: str) -> 
 
 
 def test_what_one_must_be_allowed(kubelets: Kubelets) -> None:
-    api = ResourceMetricsApi(MemoryApi().client(), kubelets)
+    api = ResourceMetricsApi(MemoryApi().client(), kubelets.uses)
     base = "/apis/metrics.k8s.io/v1beta1"
     assert api.attributes("get", base) == PathAttributes("get", base)
     asked = api.attributes("get", base + "/namespaces/x/pods/web")
@@ -245,5 +244,5 @@ async def test_all_kubelets_share_the_pause_between_their_first_readings() -> No
 async def test_only_the_nodes_of_the_pods_are_read(kubelets: Kubelets) -> None:
     client = cluster().client()
     with patch.object(client, "get_bytes", wraps=client.get_bytes) as asked:
-        await ResourceMetricsApi(client, kubelets).answer("GET", "/apis/metrics.k8s.io/v1beta1/pods", {}, "")
+        await ResourceMetricsApi(client, kubelets.uses).answer("GET", "/apis/metrics.k8s.io/v1beta1/pods", {}, "")
     assert [call.args[1].get("fieldSelector") for call in asked.mock_calls[1:]] == ["metadata.name=n1"]

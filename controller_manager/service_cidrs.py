@@ -6,7 +6,7 @@ ServiceCIDR is being deleted, since a cluster may have very many.
 """
 
 import ipaddress
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
 from msgspec import Struct
 
@@ -60,14 +60,12 @@ class ServiceCidrController(Controller):
         self._ranges.add_key_handler(lambda key: self._look_at_leaving(), shown=lambda one: one.is_leaving)
 
     def _look_at_leaving(self) -> None:
-        for one in self._leaving():
-            self._enqueue(one.metadata.name)
-
-    def _leaving(self) -> Iterator[ServiceCIDR]:
-        return (one for one in self._ranges.values() if one.is_leaving)
+        for one in self._ranges.values():
+            if one.is_leaving:
+                self._enqueue(one.metadata.name)
 
     async def prepare(self, key: str) -> None:
-        if not any(self._leaving()):
+        if not any(one.is_leaving for one in self._ranges.values()):
             for task in self.running.values():
                 task.cancel()
             self._addresses, self.running = None, {}

@@ -74,7 +74,6 @@ class ContainerPort(Struct, frozen=True, gc=False):
 
 
 class Container(Struct, frozen=True, gc=False):
-    name: str = ""
     ports: tuple[ContainerPort, ...] = ()
     restartPolicy: str = ""
 
@@ -356,13 +355,8 @@ class Node(Struct, frozen=True):
     status: NodeStatus = NodeStatus()
 
     @property
-    def address(self) -> str:
-        """Where other nodes and clients reach its servers; "" if it has not said so."""
-        return next(iter(self.addresses), "")
-
-    @property
     def addresses(self) -> list[str]:
-        """One of each IP family, the main one's first."""
+        """Where other nodes and clients reach its servers: one of each IP family, the main one's first."""
         return [one.address for one in self.status.addresses if one.type == "InternalIP"]
 
     @property

@@ -34,7 +34,6 @@ class PolicyStatusController(Syncer):
         self.followed = self._policies = informers.of(POLICIES, AnyObject)
 
     async def sync(self, key: str, now: float) -> float | None:
-        del now
         if self._policies.get(key) is None:
             return None
         policy = await self._client.get(f"{POLICIES}/{key}")

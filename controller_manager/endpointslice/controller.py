@@ -136,7 +136,7 @@ class EndpointSliceController(Controller):
 
     def _wanted(
         self, service: Service, existing: Sequence[EndpointSlice]
-    ) -> tuple[dict[Group, Sequence[Endpoint]], list[str]]:
+    ) -> tuple[dict[Group, list[Endpoint]], list[str]]:
         """The endpoints, and why pods are left out."""
         wanted: dict[Group, list[Endpoint]] = {}
         lost: list[str] = []
@@ -158,4 +158,4 @@ class EndpointSliceController(Controller):
         for family in membership.families(service):
             if not any(group[0] == family for group in wanted):
                 wanted[(family, ())] = []
-        return dict(wanted), lost
+        return wanted, lost

@@ -51,22 +51,19 @@ class NodeServersController(Controller):
         def of_service(service: Service) -> list[str]:
             if service.metadata.namespace != self._namespace:
                 return []
-            return [f"{place}/{service.metadata.name}" for place in dict(self._nodes.items()) | self._apiservers()]
+            places = dict(self._nodes.items()) | _addresses(self._slices.get(APISERVERS))
+            return [f"{place}/{service.metadata.name}" for place in places]
 
         def of_slice(found: EndpointSlice) -> list[str]:
             meta, service = found.metadata, found.metadata.labels.get(SERVICE_NAME, "")
             if meta.key == APISERVERS:
-                return [f"{_dashed(address)}/{one}" for address in _addresses(found) for one in BESIDE_APISERVERS]
+                return [f"{place}/{one}" for place in _addresses(found) for one in BESIDE_APISERVERS]
             is_ours = meta.namespace == self._namespace and meta.labels.get(MANAGED_BY) == MANAGER
             return [f"{meta.name.removeprefix(f'{service}-').removesuffix(SECOND)}/{service}"] if is_ours else []
 
         self._nodes.add_key_handler(enqueue, of_node, lambda node: (node.addresses, node.is_available))
         self._services.add_key_handler(enqueue, of_service)
         self._slices.add_key_handler(enqueue, of_slice)
-
-    def _apiservers(self) -> dict[str, str]:
-        """Their addresses by what names of objects can have of them."""
-        return {_dashed(address): address for address in _addresses(self._slices.get(APISERVERS))}
 
     def reconcile(self, key: str, now: float) -> Plan:
         name, _, service_name = key.partition("/")
@@ -76,7 +73,8 @@ class NodeServersController(Controller):
         addresses, is_ready = (node.addresses, node.is_available) if node is not None else ([], False)
         on_node = "" if self._names and service_name in BESIDE_APISERVERS else name
         if not on_node:
-            addresses, is_ready = [one for key, one in self._apiservers().items() if key == name], True
+            apiservers = _addresses(self._slices.get(APISERVERS))
+            addresses, is_ready = [apiservers[name]] if name in apiservers else [], True
         wanted = families(service) if service is not None and not service.spec.selector else []
         actions: list[Action] = []
         for end, family in zip(("", SECOND), (*wanted, "", ""), strict=False):
@@ -103,12 +101,10 @@ class NodeServersController(Controller):
         return [Replace(path, body)]
 
 
-def _dashed(address: str) -> str:
-    return address.replace(":", "-")
-
-
-def _addresses(found: EndpointSlice | None) -> list[str]:
-    return [one.addresses[0] for one in (found.endpoints or ())] if found is not None else []
+def _addresses(found: EndpointSlice | None) -> dict[str, str]:
+    """Those of a slice, by what names of objects can have of them."""
+    endpoints = found.endpoints if found is not None else None
+    return {one.addresses[0].replace(":", "-"): one.addresses[0] for one in endpoints or ()}
 
 
 def slice_for(node: str, address: str, is_ready: bool, service: Service) -> Obj:

@@ -77,9 +77,7 @@ def _lay_out_group(
             layout.deleted.append(found)
         elif dirty or take:
             layout.changed.append((found, stay))
-    while queue:
-        layout.created.append((group, queue[:limit]))
-        queue = queue[limit:]
+    layout.created += [(group, queue[start : start + limit]) for start in range(0, len(queue), limit)]
     if not endpoints and not kept:
         layout.created.append((group, []))
 

@@ -18,6 +18,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Sequence
 from copy import copy
+from functools import partial
 
 from msgspec import structs, to_builtins
 
@@ -100,7 +101,7 @@ class GarbageCollector(Syncer):
                     self._client, path, AnyObject, self._clock, metadata_only=True, rest_seconds=REST_SECONDS
                 )
                 self.running[path] = asyncio.ensure_future(informer.run())
-            informer.add_handler(self._handler(path))
+            informer.add_handler(partial(self._on_change, path))
             self._informers[path] = informer
         self._is_listing = bool(new)
         # A kind whose objects cannot be listed, as without its conversion webhook, must not block the others.
@@ -111,19 +112,16 @@ class GarbageCollector(Syncer):
         for uid in again:
             self._enqueue(uid)
 
-    def _handler(self, path: str) -> Callable[[AnyObject | None, AnyObject | None], None]:
-        def on_change(old: AnyObject | None, new: AnyObject | None) -> None:
-            wanted: set[str] = set()
-            if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
-                wanted |= self._graph.forget(old.metadata.uid)
-            if new is not None:
-                wanted |= self._graph.observe(path, new.metadata)
-            for uid in wanted:
-                self._enqueue(uid)
-            while self._graph.misplaced:
-                self._report(*self._graph.misplaced.pop())
-
-        return on_change
+    def _on_change(self, path: str, old: AnyObject | None, new: AnyObject | None) -> None:
+        wanted: set[str] = set()
+        if old is not None and (new is None or new.metadata.uid != old.metadata.uid):
+            wanted |= self._graph.forget(old.metadata.uid)
+        if new is not None:
+            wanted |= self._graph.observe(path, new.metadata)
+        for uid in wanted:
+            self._enqueue(uid)
+        while self._graph.misplaced:
+            self._report(*self._graph.misplaced.pop())
 
     def _report(self, vertex: Vertex, owner: OwnerReference) -> None:
         resource = next(r for r in self._graph.served.values() if r.collection == vertex.collection)

@@ -215,4 +215,5 @@ def _serves(node: Node) -> bool:
 
 
 def _host(node: Node) -> Host:
-    return Host(node.metadata.name, node.address, node.is_available, host_ports.notes(node.metadata.annotations))
+    address = next(iter(node.addresses), "")
+    return Host(node.metadata.name, address, node.is_available, host_ports.notes(node.metadata.annotations))

@@ -71,7 +71,7 @@ class NamespaceController(Syncer):
         current = await self._client.find(f"{NAMESPACES}/{key}")
         if current is None or current["metadata"].get("uid", "") != namespace.metadata.uid:
             return None
-        remains = await self._empty_kinds(key, self._left.pop(key, []))
+        remains = await self._empty_kinds(key, self._left.pop(key, []), Remains())
         if remains.is_clean:
             remains = await self._empty(key)
         if remains.is_clean:
@@ -105,19 +105,16 @@ class NamespaceController(Syncer):
         doomed += [r for r in kinds if r.plural == "events" and not r.group]
         # Pods first: stopping them takes longest, and other objects should not disappear while they run (KEP-5080).
         pods = [r for r in doomed if r.plural == "pods" and not r.group]
-        remains = await self._empty_kinds(key, pods)
+        remains = await self._empty_kinds(key, pods, Remains())
         if not remains.counts:
-            others = await self._empty_kinds(key, [r for r in doomed if r not in pods])
-            others.failures += remains.failures
-            others.kinds += remains.kinds
-            remains = others
+            await self._empty_kinds(key, [r for r in doomed if r not in pods], remains)
         if down := sorted(path.removeprefix("/apis/") for path in stale):
             text = ", ".join(f"{one}: stale GroupVersion discovery: {one}" for one in down)
             remains.discovery = STALE.format(len(down), text)
         return remains
 
-    async def _empty_kinds(self, key: str, kinds: Sequence[Resource]) -> Remains:
-        remains, limit = Remains(), asyncio.Semaphore(AT_ONCE)
+    async def _empty_kinds(self, key: str, kinds: Sequence[Resource], remains: Remains) -> Remains:
+        limit = asyncio.Semaphore(AT_ONCE)
         await asyncio.gather(*(self._empty_kind(key, r, remains, limit) for r in kinds))
         return remains
 

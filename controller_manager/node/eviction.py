@@ -45,7 +45,8 @@ class Evictor(Controller):
     event = "TaintManagerEviction"
     reason, manager = "DeletionByTaintManager", "Taint manager"
 
-    def __init__(self) -> None:
+    def __init__(self, informers: Informers) -> None:
+        self._pods = informers.of("/api/v1/pods", Pod)
         #: When a pod has to go, and its reference.
         self._due: dict[str, tuple[float, Obj]] = {}
 
@@ -77,9 +78,8 @@ class TaintEvictionController(Evictor):
     name = "taint-eviction-controller"
 
     def __init__(self, informers: Informers) -> None:
-        super().__init__()
+        super().__init__(informers)
         self._nodes = informers.of("/api/v1/nodes", Node)
-        self._pods = informers.of("/api/v1/pods", Pod)
         self._pods.add_index("node", by_node)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -120,8 +120,7 @@ class DeviceTaintEvictionController(Evictor):
     reason, manager = "DeletionByDeviceTaintManager", "Device Taint manager"
 
     def __init__(self, informers: Informers) -> None:
-        super().__init__()
-        self._pods = informers.of("/api/v1/pods", Pod)
+        super().__init__(informers)
         self._claims = informers.of(devices.CLAIMS, devices.ResourceClaim)
         self._slices = informers.of(devices.SLICES, devices.ResourceSlice)
         self._rules = informers.of(devices.TAINT_RULES, devices.DeviceTaintRule)

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from apimachinery import Obj, timestamps
 from controller_manager.views import Node, Pod, by_node, is_true
 from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Delete, Patch, Plan
+from kubeclient.plan import NOTHING, Action, Batches, Delete, Patch, Plan
 from kubeclient.rest import STRATEGIC, RestClient
 from kubeclient.runner import Controller
 from kubeclient.views import disruption
@@ -78,17 +78,17 @@ class PodGcController(Controller):
             waits = [timestamps.parse(pod.metadata.deletionTimestamp or "") + LOST_SECONDS - now for pod in lost]
             gone += [pod for pod, left in zip(lost, waits, strict=True) if left <= 0]
             requeue = min((left for left in waits if left > 0), default=None)
-            return Plan(apart=[[[action] for action in _force(pod)] for pod in gone], requeue_after=requeue)
+            return Plan(apart=[_force(pod) for pod in gone], requeue_after=requeue)
         pods = self._pods.indexed("node", key)
         if (node := self._nodes.get(key)) is not None:
             stuck = [pod for pod in pods if pod.metadata.deletionTimestamp and _is_out_of_service(node)]
-            return Plan(apart=[[[action] for action in _force(pod)] for pod in stuck])
+            return Plan(apart=[_force(pod) for pod in stuck])
         if not pods:
             self._missing_since.pop(key, None)
             return NOTHING
         if (left := self._missing_since.setdefault(key, now) + QUARANTINE_SECONDS - now) > 0:
             return Plan(requeue_after=left)
-        return Plan(apart=[[[action] for action in _force(pod, orphaned_at=now)] for pod in pods])
+        return Plan(apart=[_force(pod, orphaned_at=now) for pod in pods])
 
 
 def _state(pod: Pod) -> list[str]:
@@ -101,16 +101,15 @@ def _is_out_of_service(node: Node) -> bool:
     return not is_true(node.status.conditions, "Ready") and any(t.key == OUT_OF_SERVICE for t in node.spec.taints)
 
 
-def _force(pod: Pod, orphaned_at: float | None = None) -> list[Action]:
+def _force(pod: Pod, orphaned_at: float | None = None) -> Batches:
     """Marks the pod as failed, so that owners and watchers see it, and deletes it without waiting for a kubelet."""
     path = pod.metadata.path("/api/v1/pods")
-    actions: list[Action] = []
+    marks: list[Action] = []
     if not pod.is_terminal:
         generation = pod.metadata.generation
         status: Obj = {"phase": "Failed", "observedGeneration": generation}
         if orphaned_at is not None:
             reason, message = "DeletionByPodGC", "PodGC: node no longer exists"
             status |= disruption(pod.status.conditions, generation, reason, message, orphaned_at)
-        actions.append(Patch(f"{path}/status", {"metadata": {"uid": pod.metadata.uid}, "status": status}, STRATEGIC))
-    actions.append(Delete(path, pod.metadata.uid, grace_seconds=0))
-    return actions
+        marks.append(Patch(f"{path}/status", {"metadata": {"uid": pod.metadata.uid}, "status": status}, STRATEGIC))
+    return [marks, [Delete(path, pod.metadata.uid, grace_seconds=0)]]

@@ -2,12 +2,10 @@
 volume: available, bound, released, and then handled by its reclaim policy.
 """
 
-from collections.abc import Callable
-
 from apimachinery import Obj
 from kubeclient.agreements import volumes
 from kubeclient.events import reference_to
-from kubeclient.informer import Informers
+from kubeclient.informer import Informer
 from kubeclient.plan import NOTHING, Action, Event, Patch, Plan, merge_status
 from kubeclient.rest import MERGE
 
@@ -88,64 +86,48 @@ ENDED = ("Released", "Failed")
 _HOST_PATH = "host_path deleter only supports /tmp/.+ but received provided {}"
 
 
-class Volumes:
+def follow_claim(volume: volumes.Volume, claims: Informer[volumes.Claim]) -> Plan:
     """Updates a volume's phase, and releases it when its claim is deleted.
 
     A released volume is never given to another claim, since it contains the old claim's data. The provisioner carries
     out the policy `Delete`; `Recycle` is deprecated in upstream and not supported here.
     """
+    reference = volume.spec.claimRef
+    if reference is None or not reference.uid:
+        return Plan([set_phase(volume, "Available")])
+    claim = claims.get(reference.key)
+    if claim is None or claim.metadata.uid != reference.uid:
+        # The scheduler may have reserved it for a claim that is still on its way. Released data may be deleted.
+        if volume.status.phase not in ENDED and claims.is_behind(volume.metadata.resourceVersion):
+            return Plan(requeue_after=1.0)
+        return _release(volume)
+    if claim.spec.volumeName == volume.metadata.name:
+        return Plan([set_phase(volume, "Bound")])
+    if not claim.spec.volumeName:
+        if claim.spec.volumeMode != volume.spec.volumeMode:
+            start, end = "Cannot bind PersistentVolume", "due to incompatible volumeMode."
+            to_volume = f'{start} to requested PersistentVolumeClaim "{claim.metadata.name}" {end}'
+            to_claim = f'{start} "{volume.metadata.name}" to requested PersistentVolumeClaim {end}'
+            events = (volume_reference(volume), to_volume), (claim_reference(claim), to_claim)
+            return Plan([[Event(about, "Warning", "VolumeMismatch", text) for about, text in events]])
+        return NOTHING  # the claim's round completes the binding, or gives the claim another volume
+    notes = volume.metadata.annotations
+    if volumes.PROVISIONED_BY in notes and volume.spec.persistentVolumeReclaimPolicy == "Delete":
+        return _release(volume)  # it was made for this claim, which was faster elsewhere
+    # Removes the reservation for a claim that has another volume now. A person's reservation keeps its name.
+    left = None if volumes.BOUND_BY_CONTROLLER in notes else {"uid": None, "resourceVersion": None}
+    meta = {"resourceVersion": volume.metadata.resourceVersion, "annotations": {volumes.BOUND_BY_CONTROLLER: None}}
+    return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)]])
 
-    def __init__(self, informers: Informers) -> None:
-        self._claims = informers.of(volumes.CLAIMS, volumes.Claim)
-        self._volumes = informers.of(volumes.VOLUMES, volumes.Volume)
-        self._volumes.add_index("reserved for", lambda v: [r.key] if (r := v.spec.claimRef) else [])
 
-    def watch(self, enqueue: Callable[[str], None]) -> None:
-        def of_claim(claim: volumes.Claim) -> list[str]:  # it does not name all that are reserved for it
-            return [one.metadata.name for one in self._volumes.indexed("reserved for", claim.metadata.key)]
-
-        self._volumes.add_key_handler(enqueue)
-        self._claims.add_key_handler(enqueue, of_claim)
-
-    def plan(self, key: str) -> Plan:
-        volume = self._volumes.get(key)
-        if volume is None:
-            return NOTHING
-        reference = volume.spec.claimRef
-        if reference is None or not reference.uid:
-            return Plan([set_phase(volume, "Available")])
-        claim = self._claims.get(reference.key)
-        if claim is None or claim.metadata.uid != reference.uid:
-            # The scheduler may have reserved it for a claim that is still on its way. Released data may be deleted.
-            if volume.status.phase not in ENDED and self._claims.is_behind(volume.metadata.resourceVersion):
-                return Plan(requeue_after=1.0)
-            return self._release(volume)
-        if claim.spec.volumeName == volume.metadata.name:
-            return Plan([set_phase(volume, "Bound")])
-        if not claim.spec.volumeName:
-            if claim.spec.volumeMode != volume.spec.volumeMode:
-                start, end = "Cannot bind PersistentVolume", "due to incompatible volumeMode."
-                to_volume = f'{start} to requested PersistentVolumeClaim "{claim.metadata.name}" {end}'
-                to_claim = f'{start} "{volume.metadata.name}" to requested PersistentVolumeClaim {end}'
-                events = (volume_reference(volume), to_volume), (claim_reference(claim), to_claim)
-                return Plan([[Event(about, "Warning", "VolumeMismatch", text) for about, text in events]])
-            return NOTHING  # the claim's round completes the binding, or gives the claim another volume
-        notes = volume.metadata.annotations
-        if volumes.PROVISIONED_BY in notes and volume.spec.persistentVolumeReclaimPolicy == "Delete":
-            return self._release(volume)  # it was made for this claim, which was faster elsewhere
-        # Removes the reservation for a claim that has another volume now. A person's reservation keeps its name.
-        left = None if volumes.BOUND_BY_CONTROLLER in notes else {"uid": None, "resourceVersion": None}
-        meta = {"resourceVersion": volume.metadata.resourceVersion, "annotations": {volumes.BOUND_BY_CONTROLLER: None}}
-        return Plan([[Patch(volume.path, {"metadata": meta, "spec": {"claimRef": left}}, MERGE)]])
-
-    def _release(self, volume: volumes.Volume) -> Plan:
-        version = volume.metadata.resourceVersion  # somebody may have given it to another claim by now
-        complaint = None if volume.metadata.deletionTimestamp is not None else _complaint(volume)
-        if complaint is not None and volume.status.phase != "Failed":
-            event = Event(volume_reference(volume), "Warning", *complaint)
-            return Plan([[merge_status(volume.path, {"phase": "Failed", "message": complaint[1]}, version), event]])
-        released = merge_status(volume.path, {"phase": "Released"}, version)
-        return NOTHING if volume.status.phase in ENDED else Plan([[released]])
+def _release(volume: volumes.Volume) -> Plan:
+    version = volume.metadata.resourceVersion  # somebody may have given it to another claim by now
+    complaint = None if volume.metadata.deletionTimestamp is not None else _complaint(volume)
+    if complaint is not None and volume.status.phase != "Failed":
+        event = Event(volume_reference(volume), "Warning", *complaint)
+        return Plan([[merge_status(volume.path, {"phase": "Failed", "message": complaint[1]}, version), event]])
+    released = merge_status(volume.path, {"phase": "Released"}, version)
+    return NOTHING if volume.status.phase in ENDED else Plan([[released]])
 
 
 def _complaint(volume: volumes.Volume) -> tuple[str, str] | None:

@@ -10,7 +10,7 @@ from apimachinery import Obj
 from controller_manager.ownership import OwnerKind
 from controller_manager.protection import claims_of
 from controller_manager.views import Pod
-from controller_manager.volumes.binding import Volumes, bind, claim_reference
+from controller_manager.volumes.binding import bind, claim_reference, follow_claim
 from kubeclient.agreements import volumes
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Action, Announce, Create, Event, Patch, Plan, merge_status
@@ -23,12 +23,16 @@ BUILT_IN = "kubernetes.io/"
 NO_VOLUME: Obj = {"accessModes": None, "capacity": None, "currentVolumeAttributesClassName": None}
 
 
-class Claims:
-    """Gives each claim a volume.
+class PersistentVolumeBinder(Controller):
+    """Gives each claim a volume, and keeps the phases of volumes.
 
     The volume is reserved first (`claimRef`, conditional on its version, so that two claims cannot get the same
     volume), then the claim is updated. If this is interrupted, the next round for the claim completes it.
+
+    Claims and volumes share one queue: a claim's key has a namespace (`x/data`), a volume's has none.
     """
+
+    name = "persistentvolume-binder-controller"
 
     def __init__(self, informers: Informers) -> None:
         self._claims = informers.of(volumes.CLAIMS, volumes.Claim)
@@ -50,11 +54,19 @@ class Claims:
             naming = [one.metadata.key for one in self._claims.indexed("volume", volume.metadata.name)]
             return naming + (unbound(volume.class_name) if ref is None else [ref.key])
 
+        def of_claim(claim: volumes.Claim) -> list[str]:  # it does not name all that are reserved for it
+            return [one.metadata.name for one in self._volumes.indexed("reserved for", claim.metadata.key)]
+
         self._claims.add_key_handler(enqueue)
         self._volumes.add_key_handler(enqueue, of_volume)
         self._classes.add_key_handler(enqueue, lambda one: unbound("", one.metadata.name))
+        self._volumes.add_key_handler(enqueue)
+        self._claims.add_key_handler(enqueue, of_claim)
 
-    def plan(self, key: str) -> Plan:
+    def reconcile(self, key: str, now: float) -> Plan:
+        if "/" not in key:
+            volume = self._volumes.get(key)
+            return NOTHING if volume is None else follow_claim(volume, self._claims)
         claim = self._claims.get(key)
         if claim is None:
             return NOTHING
@@ -148,23 +160,6 @@ def _lose(claim: volumes.Claim, reason: str, message: str) -> Plan:
         return NOTHING
     event = Event(claim_reference(claim), "Warning", reason, message)
     return Plan([[merge_status(claim.path, {"phase": "Lost", **NO_VOLUME}), event]])
-
-
-class PersistentVolumeBinder(Controller):
-    """Claims and volumes share one queue: a claim's key has a namespace (`x/data`), a volume's has none."""
-
-    name = "persistentvolume-binder-controller"
-
-    def __init__(self, informers: Informers) -> None:
-        self._claims = Claims(informers)
-        self._volumes = Volumes(informers)
-
-    def watch(self, enqueue: Callable[[str], None]) -> None:
-        self._claims.watch(enqueue)
-        self._volumes.watch(enqueue)
-
-    def reconcile(self, key: str, now: float) -> Plan:
-        return self._claims.plan(key) if "/" in key else self._volumes.plan(key)
 
 
 class ExpandController(Controller):

@@ -35,13 +35,13 @@ class NodeFolderProvisioner(Controller):
         self._volumes = informers.of(volumes.VOLUMES, volumes.Volume)
         self._classes = informers.of(volumes.CLASSES, volumes.StorageClass)
         self._nodes = informers.of(NODES, Node)
-        self._claims.add_index("volume to be made", lambda claim: _to_be_made([claim]))
+        self._claims.add_index("volume to be made", _to_be_made)
         self._volumes.add_index("node with folder", lambda volume: [home_of(volume)])
         self._nodes.add_index("folder", lambda node: list(node_folders.notes(node.metadata.annotations)))
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        self._claims.add_key_handler(enqueue, lambda claim: _to_be_made([claim]))
-        self._classes.add_key_handler(enqueue, lambda _: _to_be_made(self._claims.values()))
+        self._claims.add_key_handler(enqueue, _to_be_made)
+        self._classes.add_key_handler(enqueue, lambda _: _to_be_made(*self._claims.values()))
         self._claims.add_key_handler(enqueue, lambda claim: [claim.spec.volumeName] if claim.is_bound else [])
         self._volumes.add_key_handler(enqueue, lambda volume: [volume.metadata.name] if is_ours(volume) else [])
 
@@ -156,7 +156,7 @@ def _notes(node: Node | None) -> Mapping[str, str]:
     return node_folders.notes(node.metadata.annotations) if node is not None else {}
 
 
-def _to_be_made(claims: list[volumes.Claim]) -> list[str]:
+def _to_be_made(*claims: volumes.Claim) -> list[str]:
     """The names of the volumes for those claims that ask this provisioner."""
     return [volume_name(one) for one in claims if one.metadata.annotations.get(volumes.PROVISIONER) == PROVISIONER]
 

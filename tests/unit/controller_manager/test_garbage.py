@@ -198,7 +198,7 @@ async def test_the_right_uid_at_another_place_is_no_owner(
     seen = [(SETS, meta("set")), (collection, dependent)]
     for path, one in seen if owner_first else reversed(seen):
         asked.clear()
-        world.collector._handler(path)(None, AnyObject(one))
+        world.collector._on_change(path, None, AnyObject(one))
     assert asked == (["uid-a"] if done or reported else [])
     assert [method for method, _, _ in await world.look_at("uid-a")] == done
     assert world.reported == ([("a", "OwnerRefInvalidNamespace")] if reported else [])

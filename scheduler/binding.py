@@ -6,12 +6,13 @@ from msgspec import convert, to_builtins
 
 from apimachinery import Obj, timestamps
 from kubeclient.agreements.devices import EXTENDED, FINALIZER, Consumer, ResourceClaim
+from kubeclient.agreements.volumes import BOUND_BY_CONTROLLER, SELECTED_NODE
 from kubeclient.event_series import SeriesRecorder
 from kubeclient.events import reference_to
 from kubeclient.rest import MERGE, STRATEGIC, RestClient
 from kubeclient.views import disruption
 from scheduler.devices.state import Reservation
-from scheduler.storage import Binding, write_bindings
+from scheduler.storage import Binding
 from scheduler.views import Pod
 
 #: What upstream's scheduler was doing, by the reason of its event.
@@ -44,8 +45,27 @@ class Cluster:
         await self._client.create(f"{pod.path}/binding", body)
 
     async def bind_volumes(self, bindings: Sequence[Binding], node: str) -> Sequence[Binding]:
-        """Called before `bind`: reserves volumes, and tells provisioners the node. Returns what was written."""
-        return await write_bindings(self._client, bindings, node)
+        """Called before `bind`: reserves volumes, and tells provisioners the node. Returns what was written.
+
+        StatusError 409 means that another write was faster: decide again.
+        """
+        written: list[Binding] = []
+        for binding in bindings:
+            claim, volume = binding.claim.metadata, binding.volume
+            if volume is None:
+                body: Obj = {"metadata": {"uid": claim.uid, "annotations": {SELECTED_NODE: node}}}
+                answer = await self._client.patch(binding.claim.path, body, MERGE)
+                written.append(Binding(binding.claim, None, int(answer["metadata"]["resourceVersion"])))
+                continue
+            written.append(binding)
+            if volume.spec.claimRef is not None and volume.spec.claimRef.uid == claim.uid:
+                continue
+            head: Obj = {"resourceVersion": volume.metadata.resourceVersion}
+            if volume.spec.claimRef is None:
+                head["annotations"] = {BOUND_BY_CONTROLLER: "yes"}
+            body = {"metadata": head, "spec": {"claimRef": reference_to("v1", "PersistentVolumeClaim", claim)}}
+            await self._client.patch(volume.path, body, MERGE)
+        return written
 
     async def reserve_devices(self, reservations: Sequence[Reservation], pod: Pod, now: float) -> list[ResourceClaim]:
         """Called before `bind`: writes which devices claims get, and that the pod uses them. Returns these claims.

@@ -78,7 +78,7 @@ class NodeTable:
         """The number of rows including empty ones, which is the length of every column."""
         return len(self.names)
 
-    def set_node(self, node: Node) -> int:
+    def set_node(self, node: Node) -> None:
         name = node.metadata.name
         row = self.rows.get(name)
         if row is None:
@@ -102,7 +102,6 @@ class NodeTable:
         if len(self.values.words) + len(self.taints.words) > self._most_words:
             self._forget_words()
         self._begin_generation()
-        return row
 
     def set_images(self, row: int, node: Node | None) -> None:
         """Also replaces the node."""

@@ -36,7 +36,7 @@ class PodInfo:
 
     @cached_property
     def weighed(self) -> dict[str, int]:
-        return requests.of_pod_for_scores(self.pod)
+        return requests.of_pod(self.pod, requests.UNNAMED)
 
     @cached_property
     def shape(self) -> bytes | None:

@@ -14,6 +14,7 @@ from apimachinery import timestamps
 from scheduler.arrays import Mask
 from scheduler.cache import Cache
 from scheduler.columns import NodeTable
+from scheduler.framework.cycle import feasible
 from scheduler.framework.profile import Profile
 from scheduler.plugins.pods_near import NOT_MATCHED
 from scheduler.plugins.topology_spread import UNLABELLED
@@ -95,9 +96,7 @@ def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tupl
 
 def _may_help(pod: PodInfo, table: NodeTable, profile: Profile) -> Mask:
     """The nodes where the end of other pods may change a verdict."""
-    mask = table.live.copy()
-    for plugin in profile.lasting_filters:
-        mask &= plugin.filter(pod, table).passing(table)
+    mask = feasible(pod, table, profile.lasting_filters)
     for plugin in profile.domain_filters:
         for reason, failed in plugin.filter(pod, table).reasons.items():
             if reason in (NOT_MATCHED, UNLABELLED):

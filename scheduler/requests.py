@@ -13,8 +13,7 @@ from component_base.free_memory import empty_at_rest
 from kinds.podspec.resources import add, is_pod_level, larger, together
 from scheduler.views import Container, Pod, Requests
 
-UNNAMED_MILLI_CPU = 100
-UNNAMED_MEMORY = 200 * 1024 * 1024
+UNNAMED = {"cpu": 100, "memory": 200 * 1024 * 1024}
 #: Larger amounts count as this one: validation accepts more than 64 bits hold, in which a node's pods are added up.
 MOST = 1 << 52
 
@@ -54,10 +53,6 @@ def of_pod(pod: Pod, unnamed: Mapping[str, int] = MappingProxyType({})) -> dict[
     if spec.overhead:
         add(total, counted(spec.overhead))
     return {name: min(amount, MOST) for name, amount in total.items()}
-
-
-def of_pod_for_scores(pod: Pod) -> dict[str, int]:
-    return of_pod(pod, {"cpu": UNNAMED_MILLI_CPU, "memory": UNNAMED_MEMORY})
 
 
 def _while_resized(pod: Pod, wanted: dict[str, int], running: Requests, allocated: Requests) -> dict[str, int]:

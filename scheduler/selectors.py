@@ -1,9 +1,8 @@
 """Matches label selectors with dicts of labels and with label columns."""
 
-from apimachinery.integers import int64
-from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement
+from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, holds
 from kubeclient.views import LabelSelector
-from scheduler.arrays import Ints, Mask, np
+from scheduler.arrays import Mask, np
 from scheduler.columns import ABSENT, NodeTable
 
 
@@ -55,20 +54,9 @@ def column_mask(expression: Requirement, table: NodeTable) -> Mask:
         case "DoesNotExist":
             return column <= ABSENT
         case "Gt" | "Lt":
-            return number_mask(expression, column, table)
+            present = set(map(int, column)) - {ABSENT}
+            return np.isin(column, [n for n in present if holds(expression, {expression.key: table.values.words[n]})])
     return np.zeros(table.size, dtype=np.bool_)
-
-
-def number_mask(expression: Requirement, column: Ints, table: NodeTable) -> Mask:
-    bound = int64(expression.values[0] if expression.values else "")
-    if bound is None:
-        return np.zeros(table.size, dtype=np.bool_)
-
-    def holds(number: int) -> bool:
-        value = int64(table.values.words[number]) if number != ABSENT else None
-        return value is not None and (value > bound if expression.operator == "Gt" else value < bound)
-
-    return np.fromiter((holds(int(n)) for n in column), dtype=np.bool_, count=table.size)
 
 
 def name_mask(expression: Requirement, table: NodeTable) -> Mask:

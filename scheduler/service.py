@@ -7,6 +7,7 @@ evictions and reports wait for the network.
 
 import asyncio
 from collections.abc import Awaitable, Sequence
+from itertools import compress
 
 from msgspec.structs import replace
 
@@ -35,7 +36,7 @@ from scheduler.pod_info import PodInfo
 from scheduler.queue import SchedulingQueue, Waiting
 from scheduler.reports import Evictions, Reports
 from scheduler.storage import Binding, Storage
-from scheduler.views import Budget, Meta, Node, Pod
+from scheduler.views import Budget, Node, Pod
 
 ATTEMPTS = Counter("scheduler_schedule_attempts_total", "Decisions, by result.", ("result", "profile"))
 PENDING = Gauge("scheduler_pending_pods", "Pods without a node, by what they wait for.", ("queue",))
@@ -133,7 +134,10 @@ class SchedulerService:
 
     def on_pod(self, old: Pod | None, new: Pod | None) -> None:
         if old is not None and (new is None or old.metadata.uid != new.metadata.uid):
-            self._gone(old.metadata)  # it may have been created again between two watch events
+            self._leaves_queue(old.metadata.uid)  # it may have been created again between two watch events
+            if old.metadata.uid in self.cache.placed:
+                self.cache.remove_pod(old.metadata.uid)
+                self._moved(queue.POD_GONE)
             old = None
         if new is None:
             return
@@ -181,12 +185,6 @@ class SchedulerService:
         self.queue.remove(uid)
         self._reports.drop(uid)
         if self.cache.nominated.pop(uid, None) is not None:
-            self._moved(queue.POD_GONE)
-
-    def _gone(self, meta: Meta) -> None:
-        self._leaves_queue(meta.uid)
-        if meta.uid in self.cache.placed:
-            self.cache.remove_pod(meta.uid)
             self._moved(queue.POD_GONE)
 
     def _moved(self, plugins: frozenset[str] | None) -> None:
@@ -248,7 +246,8 @@ class SchedulerService:
         profile, alike = self._profiles[name], self._alike.get(name)
         if self._extenders.concern(waiting.pod):
             with self.cache.nominated_counted(waiting.pod):
-                nodes = feasible(waiting.pod, self.cache.table, profile)
+                passing = feasible(waiting.pod, self.cache.table, profile.filters)
+            nodes = list(compress(self.cache.table.names, passing))
             opinions = await self._extenders.judge(waiting.pod, self.cache.table, nodes)
             profile, alike = profile.joined(*opinions), None
             if waiting.pod.uid not in self.queue.waiting:  # meanwhile it was deleted, or somebody else has bound it
@@ -395,7 +394,7 @@ class SchedulerService:
             await self._wait_on(node, self._device_state.until_usable(claims, timeout))
         except ValueError:
             for claim in claims:
-                present = self._device_state.claim(claim.metadata.key)
+                present = self._device_state.claims.get(claim.metadata.key)
                 if present is not None and not present.has_users_besides(pod.uid):
                     await self._release(present)  # other devices may be better
             raise

@@ -1,15 +1,12 @@
 """Claims, volumes and storage classes from the watches, and what is written to them before a pod is bound."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from component_base.tasks import first_of
 from kubeclient.agreements import volumes
-from kubeclient.events import reference_to
 from kubeclient.informer import Informers
-from kubeclient.rest import MERGE, RestClient
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,34 +23,31 @@ class Storage:
     """The present claims, volumes and classes, and what is attached to the nodes."""
 
     def __init__(self, informers: Informers) -> None:
-        self._claims = informers.of(volumes.CLAIMS, volumes.Claim)
-        self._volumes = informers.of(volumes.VOLUMES, volumes.Volume)
-        self._classes = informers.of(volumes.CLASSES, volumes.StorageClass)
+        self.claims = informers.of(volumes.CLAIMS, volumes.Claim)
+        self.volumes = informers.of(volumes.VOLUMES, volumes.Volume)
+        self.classes = informers.of(volumes.CLASSES, volumes.StorageClass)
         self._csi_nodes = informers.of(volumes.CSI_NODES, volumes.CsiNode)
         self._attachments = informers.of(volumes.ATTACHMENTS, volumes.Attachment)
         self._csi_drivers = informers.of(volumes.CSI_DRIVERS, volumes.CsiDriver)
         self._capacities = informers.of(volumes.CAPACITIES, volumes.StorageCapacity)
         self._capacities.add_index("class", lambda one: [one.storageClassName])
-        self._volumes.add_index("offered to", _offered_to)
+        self.volumes.add_index("offered to", _offered_to)
         self._attachments.add_index("node", lambda one: [one.spec.nodeName])
         self._csi_nodes.add_index("driver", lambda one: [driver.name for driver in one.spec.drivers or ()])
         self._csi_nodes.add_handler(self._csi_node_changed)
-        self._limits: dict[str, dict[str, int]] = {}
+        #: By node and driver: how many volumes can be attached.
+        self.limits: dict[str, dict[str, int]] = {}
 
     def on_change(self, callback: Callable[[], None]) -> None:
-        readers = (self._claims, self._volumes, self._classes, self._csi_nodes, self._csi_drivers, self._capacities)
+        readers = (self.claims, self.volumes, self.classes, self._csi_nodes, self._csi_drivers, self._capacities)
         for informer in (*readers, self._attachments):
             informer.add_key_handler(lambda key: callback())
 
     def _csi_node_changed(self, old: volumes.CsiNode | None, new: volumes.CsiNode | None) -> None:
         if old is not None:
-            self._limits.pop(old.metadata.name, None)
+            self.limits.pop(old.metadata.name, None)
         if new is not None and new.limits:
-            self._limits[new.metadata.name] = new.limits
-
-    def limits(self) -> Mapping[str, Mapping[str, int]]:
-        """By node and driver: how many volumes can be attached."""
-        return self._limits
+            self.limits[new.metadata.name] = new.limits
 
     def nodes_with(self, driver: str) -> set[str] | None:
         """The nodes that have the driver, if its volumes keep pods from the others; None if they do not."""
@@ -66,19 +60,10 @@ class Storage:
         """Names of PersistentVolumes that are attached, or on the way to it or from it."""
         return [one.spec.source.persistentVolumeName for one in self._attachments.indexed("node", node)]
 
-    def claim(self, key: str) -> volumes.Claim | None:
-        return self._claims.get(key)
-
-    def volume(self, name: str) -> volumes.Volume | None:
-        return self._volumes.get(name)
-
-    def storage_class(self, name: str) -> volumes.StorageClass | None:
-        return self._classes.get(name)
-
     def volumes_for(self, claim: volumes.Claim) -> Iterable[volumes.Volume]:
         """Those of the claim's class that nobody has, or that are reserved for it."""
-        free = self._volumes.indexed("offered to", claim.class_name)
-        return free + self._volumes.indexed("offered to", f"{claim.class_name} {claim.metadata.key}")
+        free = self.volumes.indexed("offered to", claim.class_name)
+        return free + self.volumes.indexed("offered to", f"{claim.class_name} {claim.metadata.key}")
 
     def capacities(self, storage_class: volumes.StorageClass) -> Iterable[volumes.StorageCapacity] | None:
         """How much storage the class's provisioner can still create, and where; None if it does not tell."""
@@ -95,32 +80,32 @@ class Storage:
 
         try:
             async with asyncio.timeout(timeout):
-                await first_of(self._claims.wait_for(settled), self._volumes.wait_for(settled))
+                await first_of(self.claims.wait_for(settled), self.volumes.wait_for(settled))
                 # The claims' volumes have to be known as well.
-                await self._volumes.wait_for(lambda: all(self._is_known(binding) for binding in bindings))
+                await self.volumes.wait_for(lambda: all(self._is_known(binding) for binding in bindings))
         except TimeoutError:
             raise ValueError("context deadline exceeded") from None
         if complaint := self._given_up(bindings, node):
             raise ValueError(complaint)
 
     def _is_bound(self, binding: Binding) -> bool:
-        claim = self._claims.get(binding.claim.metadata.key)
+        claim = self.claims.get(binding.claim.metadata.key)
         return claim is not None and claim.is_bound and claim.metadata.uid == binding.claim.metadata.uid
 
     def _is_known(self, binding: Binding) -> bool:
-        claim = self._claims.get(binding.claim.metadata.key)
+        claim = self.claims.get(binding.claim.metadata.key)
         if claim is None or not claim.spec.volumeName or claim.status.phase == "Lost":
             return True
-        return self._volumes.get(claim.spec.volumeName) is not None
+        return self.volumes.get(claim.spec.volumeName) is not None
 
     def _given_up(self, bindings: Sequence[Binding], node: str) -> str:
         """A provisioner that cannot serve the node removes the annotation from the claim: choose another node."""
         for binding in bindings:
-            claim = self._claims.get(binding.claim.metadata.key)
+            claim = self.claims.get(binding.claim.metadata.key)
             if claim is None or claim.metadata.uid != binding.claim.metadata.uid:
                 return f'could not find v1.PersistentVolumeClaim "{binding.claim.metadata.key}"'
             if binding.volume is not None and not claim.is_bound:
-                volume = self._volumes.get(binding.volume.metadata.name)
+                volume = self.volumes.get(binding.volume.metadata.name)
                 if volume is None or volume.metadata.uid != binding.volume.metadata.uid:
                     return f'could not find v1.PersistentVolume "{binding.volume.metadata.name}"'
             news = int(claim.metadata.resourceVersion or 0) > binding.told_at > 0
@@ -133,24 +118,3 @@ def _offered_to(volume: volumes.Volume) -> list[str]:
     """All claims of its class, or only the one that it is reserved for. Most volumes of a cluster have a claim."""
     reference = volume.spec.claimRef
     return [volume.class_name if reference is None else f"{volume.class_name} {reference.key}"]
-
-
-async def write_bindings(client: RestClient, bindings: Sequence[Binding], node: str) -> list[Binding]:
-    """Reserves volumes, and tells provisioners the node. StatusError 409: another write was faster, decide again."""
-    written: list[Binding] = []
-    for binding in bindings:
-        claim, volume = binding.claim.metadata, binding.volume
-        if volume is None:
-            body: dict[str, Any] = {"metadata": {"uid": claim.uid, "annotations": {volumes.SELECTED_NODE: node}}}
-            answer = await client.patch(binding.claim.path, body, MERGE)
-            written.append(Binding(binding.claim, None, int(answer["metadata"]["resourceVersion"])))
-            continue
-        written.append(binding)
-        if volume.spec.claimRef is not None and volume.spec.claimRef.uid == claim.uid:
-            continue
-        head: dict[str, Any] = {"resourceVersion": volume.metadata.resourceVersion}
-        if volume.spec.claimRef is None:
-            head["annotations"] = {volumes.BOUND_BY_CONTROLLER: "yes"}
-        body = {"metadata": head, "spec": {"claimRef": reference_to("v1", "PersistentVolumeClaim", claim)}}
-        await client.patch(volume.path, body, MERGE)
-    return written

@@ -233,13 +233,9 @@ def allocation(claim: ResourceClaim, chosen: Sequence[Chosen], classes: Mapping[
 
 def _config(claim: ResourceClaim, chosen: Sequence[Chosen], classes: Mapping[str, DeviceClass]) -> list[Obj]:
     """Configurations of classes come first, so that those of the claim take precedence."""
-    requests: dict[str, list[str]] = {}
-    for one in chosen:
-        names = requests.setdefault(one.wanted.deviceClassName, [])
-        if one.request not in names:
-            names.append(one.request)
     found: list[Obj] = []
-    for name, used_by in requests.items():
+    for name in dict.fromkeys(one.wanted.deviceClassName for one in chosen):
+        used_by = list(dict.fromkeys(one.request for one in chosen if one.wanted.deviceClassName == name))
         found += [{"source": "FromClass", "requests": used_by, **config} for config in classes[name].spec.config]
     for config in claim.spec.devices.config:
         if any(is_for(one.request, config.get("requests") or ()) for one in chosen):

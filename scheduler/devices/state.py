@@ -32,7 +32,7 @@ class Reservation:
 
 class DeviceState:
     def __init__(self, informers: Informers) -> None:
-        self._claims = informers.of(devices.CLAIMS, devices.ResourceClaim)
+        self.claims = informers.of(devices.CLAIMS, devices.ResourceClaim)
         self._classes = informers.of(devices.DEVICE_CLASSES, devices.DeviceClass)
         self._slices = informers.of(devices.SLICES, devices.ResourceSlice)
         self._rules = informers.of(devices.TAINT_RULES, devices.DeviceTaintRule)
@@ -41,15 +41,15 @@ class DeviceState:
         self._held: dict[str, Sequence[devices.DeviceResult]] = {}
         #: The present pools by the name of their only node, "" for the others; None if they have changed.
         self._current: dict[str, list[Pool]] | None = None
-        self._claims.add_index("extended", _pods_with_extended)
-        self._claims.add_handler(self._claim_changed)
+        self.claims.add_index("extended", _pods_with_extended)
+        self.claims.add_handler(self._claim_changed)
         self._slices.add_handler(self._offers_changed)
         self._rules.add_handler(self._offers_changed)
 
     def on_change(self, callback: Callable[[frozenset[str]], None]) -> None:
         """`callback` gets the names of the plugins whose verdict may be another now."""
         self._classes.add_key_handler(lambda key: callback(DEVICE_CLASS_CHANGED))
-        for informer in (self._claims, self._slices, self._rules):
+        for informer in (self.claims, self._slices, self._rules):
             informer.add_key_handler(lambda key: callback(DEVICES_CHANGED))
 
     def _claim_changed(self, old: devices.ResourceClaim | None, new: devices.ResourceClaim | None) -> None:
@@ -64,9 +64,6 @@ class DeviceState:
 
     def _offers_changed(self, old: object, new: object) -> None:
         self._current = None
-
-    def claim(self, key: str) -> devices.ResourceClaim | None:
-        return self._claims.get(key)
 
     @property
     def classes(self) -> Mapping[str, devices.DeviceClass]:
@@ -84,7 +81,7 @@ class DeviceState:
 
     def made_for(self, pod: str) -> devices.ResourceClaim | None:
         """The claim for the extended resources of the pod with this uid."""
-        return next(iter(self._claims.indexed("extended", pod)), None)
+        return next(iter(self.claims.indexed("extended", pod)), None)
 
     def pools(self, node: str) -> Sequence[Pool]:
         """Those that may have devices for the node."""
@@ -122,13 +119,12 @@ class DeviceState:
         """Raises ValueError if a device will not become usable, and after `timeout` seconds."""
 
         def usable() -> bool:
-            return all(
-                one is not None and one.is_usable for one in (self.claim(claim.metadata.key) for claim in claims)
-            )
+            present = (self.claims.get(claim.metadata.key) for claim in claims)
+            return all(one is not None and one.is_usable for one in present)
 
         try:
             async with asyncio.timeout(timeout):
-                await self._claims.wait_for(usable)
+                await self.claims.wait_for(usable)
         except TimeoutError:
             raise ValueError("device binding timeout") from None
 
@@ -142,7 +138,7 @@ class DeviceState:
         """Waits until the watch has passed the revisions of claims that were `written`, maybe in a gap. Returns whether
         that frees devices.
         """
-        await self._claims.wait_for(lambda: self._claims.revision >= max(written, default=0))
+        await self.claims.wait_for(lambda: self.claims.revision >= max(written, default=0))
         return bool([self._pending.pop(_key(one)) for one in reservations if self._pending.get(_key(one)) is one])
 
 

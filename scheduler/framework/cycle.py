@@ -5,6 +5,7 @@ event say how many nodes have which. Among equal nodes the choice is random, as 
 """
 
 from collections import OrderedDict
+from collections.abc import Iterable
 from dataclasses import dataclass
 
 from component_base.free_memory import empty_at_rest
@@ -12,6 +13,7 @@ from component_base.rng import Rng
 from scheduler.arrays import Mask, Scores, np
 from scheduler.columns import NodeTable
 from scheduler.framework.profile import Profile, Weighted
+from scheduler.plugins import Filter
 from scheduler.plugins.node_fit import BalancedAllocation, NodeResourcesFit
 from scheduler.pod_info import PodInfo
 
@@ -66,12 +68,12 @@ def explained(pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nomina
     return SchedulingDecision(choose(pod, table, mask, np.zeros(table.size), profile.scores, rng, nominated))
 
 
-def feasible(pod: PodInfo, table: NodeTable, profile: Profile) -> list[str]:
+def feasible(pod: PodInfo, table: NodeTable, filters: Iterable[Filter]) -> Mask:
     """The nodes that pass all filters."""
     mask = table.live.copy()
-    for plugin in profile.filters:
+    for plugin in filters:
         mask &= plugin.filter(pod, table).passing(table)
-    return [table.names[row] for row in np.flatnonzero(mask)]
+    return mask
 
 
 def choose(
@@ -139,9 +141,7 @@ class Alike:
 
     def _judge(self, pod: PodInfo) -> _Known:
         table = self._table
-        possible = table.live.copy()
-        for plugin in self._node_filters:
-            possible &= plugin.filter(pod, table).passing(table)
+        possible = feasible(pod, table, self._node_filters)
         passing = possible if self._fit is None else possible & self._fit.filter(pod, table).passing(table)
         scores = np.zeros(table.size)
         for scoring, weight in self._scores:

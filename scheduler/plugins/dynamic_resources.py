@@ -159,7 +159,7 @@ class DynamicResources:
             name = devices.claim_name(wanted, pod.pod.status.resourceClaimStatuses)
             if name is None:
                 continue
-            claim = self._state.claim(f"{meta.namespace}/{name}")
+            claim = self._state.claims.get(f"{meta.namespace}/{name}")
             if claim is None:
                 raise Unusable(f'resourceclaim "{name}" not found')
             if claim.metadata.deletionTimestamp is not None:

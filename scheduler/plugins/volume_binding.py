@@ -45,8 +45,8 @@ class VolumeBinding:
     def check(self, bindings: Iterable[Binding], table: NodeTable, node: str) -> None:
         """Raises ValueError if a claim has got a volume that the node cannot reach, by its provisioner or otherwise."""
         for one in bindings:
-            claim = self._storage.claim(one.claim.metadata.key)
-            volume = self._storage.volume(claim.spec.volumeName) if claim is not None else None
+            claim = self._storage.claims.get(one.claim.metadata.key)
+            volume = self._storage.volumes.get(claim.spec.volumeName) if claim is not None else None
             if volume is not None and not _reaches(volume, table, node):
                 where = f'pv "{volume.metadata.name}" node affinity doesn\'t match node "{node}"'
                 raise ValueError(f"{where}: no matching NodeSelectorTerms")
@@ -57,16 +57,16 @@ class VolumeBinding:
         reasons: dict[str, Mask] = {}
         claims, waiting = list[volumes.Claim](), list[volumes.Claim]()
         for key in pod.claims:
-            claim = self._storage.claim(key)
+            claim = self._storage.claims.get(key)
             refusal = _refusal(pod, key, claim)
             if claim is None or refusal:
                 return FilterResult(everywhere=refusal)
             claims.append(claim)
         for claim in claims:
-            storage_class = self._storage.storage_class(claim.class_name) if claim.class_name else None
+            storage_class = self._storage.classes.get(claim.class_name)
             waits = storage_class is not None and storage_class.waits_for_consumer
             if claim.is_bound:
-                volume = self._storage.volume(claim.spec.volumeName)
+                volume = self._storage.volumes.get(claim.spec.volumeName)
                 if volume is None:
                     _add(reasons, NO_SUCH_VOLUME, table.live.copy())
                 else:
@@ -91,7 +91,7 @@ class VolumeBinding:
 
         Present volumes that they would get count alone, compared with the claims' sizes.
         """
-        claims = [claim for key in pod.claims if (claim := self._storage.claim(key)) is not None and not claim.is_bound]
+        claims = [claim for claim in map(self._storage.claims.get, pod.claims) if claim and not claim.is_bound]
         if not claims:
             return None
         scores, free = np.zeros(table.size), {claim.metadata.key: self._free(claim, table) for claim in claims}
@@ -112,7 +112,7 @@ class VolumeBinding:
 
     def bindings(self, pod: PodInfo, table: NodeTable, node: str) -> list[Binding]:
         """`node` must have passed the filter."""
-        claims = [claim for key in pod.claims if (claim := self._storage.claim(key)) is not None and not claim.is_bound]
+        claims = [claim for claim in map(self._storage.claims.get, pod.claims) if claim and not claim.is_bound]
         return self.bindings_of(claims, table, node) or []
 
     def bindings_of(self, claims: list[volumes.Claim], table: NodeTable, node: str) -> list[Binding] | None:
@@ -148,14 +148,14 @@ class VolumeBinding:
 
     def _room(self, claim: volumes.Claim, table: NodeTable) -> Mask:
         """Nodes for which the provisioner can create a volume of the claim's size, as far as it tells."""
-        found = self._storage.storage_class(claim.class_name)
+        found = self._storage.classes.get(claim.class_name)
         if found is None or self._storage.capacities(found) is None:
             return table.live
         return self._free(claim, table) >= 0
 
     def _free(self, claim: volumes.Claim, table: NodeTable) -> Scores:
         """How much storage the provisioner has for each node, if a volume of the claim's size fits; otherwise -1."""
-        found = self._storage.storage_class(claim.class_name)
+        found = self._storage.classes.get(claim.class_name)
         size, free = volumes.storage(claim.spec.resources.requests), np.full(table.size, -1.0)
         for one in (self._storage.capacities(found) if found is not None else None) or ():
             if one.nodeTopology is not None and one.largest_volume >= size:
@@ -163,7 +163,7 @@ class VolumeBinding:
         return free
 
     def _can_be_made(self, claim: volumes.Claim, table: NodeTable, node: str) -> bool:
-        found = self._storage.storage_class(claim.class_name)
+        found = self._storage.classes.get(claim.class_name)
         if found is None or found.provisioner == NO_PROVISIONER:
             return False
         terms = [[Requirement(e.key, "In", e.values) for e in t.matchLabelExpressions] for t in found.allowedTopologies]

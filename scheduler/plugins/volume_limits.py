@@ -28,7 +28,7 @@ class VolumeRestrictions:
         self._storage = storage
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        claims = ((key, self._storage.claim(key)) for key in pod.claims)
+        claims = ((key, self._storage.claims.get(key)) for key in pod.claims)
         alone = {key for key, claim in claims if claim is not None and "ReadWriteOncePod" in claim.spec.accessModes}
         if not alone:
             return FilterResult()
@@ -55,9 +55,8 @@ class NodeVolumeLimits:
                     lacking[table.rows[node]] = False
                 reasons[f"{driver} CSI driver is not installed on the node"] = lacking
         full = np.zeros(table.size, dtype=np.bool_)
-        limited = self._storage.limits()
         for node, row in table.rows.items():
-            limits = limited.get(node, {})
+            limits = self._storage.limits.get(node, {})
             if not limits.keys().isdisjoint(wanted.values()):
                 full[row] = self._is_full(node, limits, wanted)
         return FilterResult({name: mask for name, mask in {**reasons, TOO_MANY: full}.items() if mask.any()})
@@ -67,7 +66,7 @@ class NodeVolumeLimits:
         for other in self._cache.on_node.get(node, {}).values():
             present |= self._volumes(other)
         for name in self._storage.attached(node):
-            volume = self._storage.volume(name)
+            volume = self._storage.volumes.get(name)
             if volume is not None and volume.spec.csi is not None:
                 present[volume.spec.csi.unique_name] = volume.spec.csi.driver
         new = Counter(driver for name, driver in wanted.items() if name not in present)
@@ -78,11 +77,11 @@ class NodeVolumeLimits:
         """The CSI driver of each of the pod's volumes. An unbound claim counts for the driver that will create it."""
         found: dict[str, str] = {}
         for key in pod.claims:
-            claim = self._storage.claim(key)
+            claim = self._storage.claims.get(key)
             if claim is None:
                 continue
-            volume = self._storage.volume(claim.spec.volumeName) if claim.spec.volumeName else None
-            storage_class = self._storage.storage_class(claim.class_name) if claim.class_name else None
+            volume = self._storage.volumes.get(claim.spec.volumeName)
+            storage_class = self._storage.classes.get(claim.class_name)
             if volume is not None:
                 if volume.spec.csi is not None:
                     found[volume.spec.csi.unique_name] = volume.spec.csi.driver
@@ -124,8 +123,8 @@ class VolumeZone:
         return FilterResult({ELSEWHERE: elsewhere}) if elsewhere.any() else FilterResult()
 
     def _places(self, key: str) -> list[tuple[str, list[str]]]:
-        claim = self._storage.claim(key)
-        volume = self._storage.volume(claim.spec.volumeName) if claim is not None and claim.spec.volumeName else None
+        claim = self._storage.claims.get(key)
+        volume = self._storage.volumes.get(claim.spec.volumeName) if claim is not None else None
         labels = volume.metadata.labels if volume is not None else {}
         found = [(label, labels[label].split("__")) for label in LABELS if label in labels]
         return [(label, values) for label, values in found if all(values)]

@@ -46,7 +46,7 @@ class Followed:
         return [
             self.devices.used,
             [[repr(pool.slices) for pool in self.devices.pools(node)] for node in NODES],
-            self.storage.limits(),
+            self.storage.limits,
             [sorted(self.storage.attached(node)) for node in NODES],
             [self.offered(name, kind) for name in NODES for kind in ("fast", "slow")],
         ]

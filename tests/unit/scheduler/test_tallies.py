@@ -39,7 +39,7 @@ def disks() -> MemoryStorage:
     single = storage.claims["default/single"]
     spec_of_one = msgspec.structs.replace(single.spec, accessModes=["ReadWriteOncePod"])
     storage.claims["default/single"] = msgspec.structs.replace(single, spec=spec_of_one)
-    storage.of_nodes = {f"n{number}": {DRIVER: 2} for number in range(0, 90, 3)}
+    storage.limits = {f"n{number}": {DRIVER: 2} for number in range(0, 90, 3)}
     return storage
 
 

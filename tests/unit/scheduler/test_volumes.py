@@ -20,10 +20,11 @@ from kubeclient.agreements.volumes import (
 from kubeclient.informer import Informers
 from kubeclient.rest import WatchEvent
 from kubeclient.views import OwnerReference
+from scheduler.binding import Cluster
 from scheduler.cache import Cache
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
-from scheduler.storage import Binding, Storage, write_bindings
+from scheduler.storage import Binding, Storage
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 from tests.unit.scheduler.test_filters import where
@@ -276,7 +277,7 @@ async def test_a_volume_is_reserved_and_a_provisioner_told(storage: MemoryStorag
     storage.add_claim("made")
     claims = storage.claims
     bindings = [Binding(claims["default/data"], storage.volumes["disk"]), Binding(claims["default/made"], None)]
-    written = await write_bindings(api.client(), bindings, "e")
+    written = await Cluster(api.client(), {}).bind_volumes(bindings, "e")
     assert api.objects["/api/v1/persistentvolumes/disk"]["spec"]["claimRef"]["uid"] == "uid-data"
     told = api.objects["/api/v1/namespaces/default/persistentvolumeclaims/made"]["metadata"]
     assert told["annotations"] == {SELECTED_NODE: "e"}
@@ -332,7 +333,7 @@ def test_a_node_has_no_more_volumes_than_its_driver_can_attach(storage: MemorySt
         csi = CsiVolume("disk.example.com", name)
         storage.volumes[name] = structs.replace(volume, spec=structs.replace(volume.spec, csi=csi))
         storage.add_claim(name, volume=name)
-    storage.of_nodes = {"e": {"disk.example.com": 2}}
+    storage.limits = {"e": {"disk.example.com": 2}}
     placed = (user_of("one", "a", "e"),)
     assert where(pod_with("two"), EAST, placed=placed, storage=storage).node == "e"
     assert where(pod_with("one", "two"), EAST, placed=placed, storage=storage).node == "e"

@@ -57,10 +57,10 @@ class MemoryStorage(Storage):
     """Claims, volumes and classes of one namespace, for the plugins about volumes."""
 
     def __init__(self) -> None:
-        self.claims: dict[str, Claim] = {}
-        self.volumes: dict[str, Volume] = {}
-        self.classes: dict[str, StorageClass] = {}
-        self.of_nodes: dict[str, dict[str, int]] = {}
+        self.claims: dict[str, Claim] = {}  # type: ignore[assignment]
+        self.volumes: dict[str, Volume] = {}  # type: ignore[assignment]
+        self.classes: dict[str, StorageClass] = {}  # type: ignore[assignment]
+        self.limits: dict[str, dict[str, int]] = {}
         self.needed: dict[str, set[str]] = {}
         self.attachments: dict[str, list[str]] = {}
         self.room: list[StorageCapacity] | None = None
@@ -89,23 +89,11 @@ class MemoryStorage(Storage):
         body = {"metadata": {"name": name}, "provisioner": maker, "volumeBindingMode": mode}
         self.classes[name] = msgspec.convert({**body, "allowedTopologies": expressions}, StorageClass)
 
-    def limits(self) -> dict[str, dict[str, int]]:
-        return self.of_nodes
-
     def nodes_with(self, driver: str) -> set[str] | None:
         return self.needed.get(driver)
 
     def attached(self, node: str) -> list[str]:
         return self.attachments.get(node, [])
-
-    def claim(self, key: str) -> Claim | None:
-        return self.claims.get(key)
-
-    def volume(self, name: str) -> Volume | None:
-        return self.volumes.get(name)
-
-    def storage_class(self, name: str) -> StorageClass | None:
-        return self.classes.get(name)
 
     def capacities(self, storage_class: StorageClass) -> list[StorageCapacity] | None:
         return self.room

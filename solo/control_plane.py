@@ -7,9 +7,8 @@ and tokens that are created for this process.
 import asyncio
 import gc
 import ssl
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
 
 from apiserver import options
 from apiserver.assembly import Assembly
@@ -97,7 +96,7 @@ class ControlPlane:
         objects = keeping.used(self.kept)
         machine = StoreMachine()
         fill(machine, keeping.created(objects, self.clock.now()))
-        offer_store(loop, STORE, self.clock, self._rng, machine)
+        offer_store(loop, self.clock, self._rng, machine)
         app = await self.start_apiserver(options.parse(self._flags()), 6443, bool(objects))
         if not objects:
             await self.grant_controllers()
@@ -124,7 +123,7 @@ class ControlPlane:
         self.door = Door(app, lambda: machine.space.revision)
         self._server = PreparedServer(self.door, ADDRESS, 0, *files, clock=self.clock, any_certificate=True)
         self._server.prepare()
-        self.door.connections = self._server.connections
+        self.door.connections = self._server.state.connections
 
     async def start_apiserver(self, chosen: options.Options, port: int, has_objects: bool) -> App:
         """Returns what a server for clients from outside has to serve, as soon as it is ready. `port` will be theirs.
@@ -212,10 +211,6 @@ class PreparedServer(HttpsServer):
 
     def prepare(self) -> None:
         self._prepared = super().protocols(), super().ssl_context()
-
-    @property
-    def connections(self) -> Collection[Any]:
-        return self.state.connections
 
     def protocols(self) -> Callable[[], asyncio.Protocol]:
         return self._prepared[0]

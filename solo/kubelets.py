@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from apimachinery import timestamps
+from apimachinery.errors import StatusError, bad_request
 from component_base.clock import Clock
 from component_base.tasks import first_of
 from cri_shim.streaming.channels import CommandChannels, WantedChannels
@@ -22,12 +23,6 @@ from solo.players import Players
 from solo.pod_ports import ADDRESS, PodPorts
 
 NO_ANSWER = 127
-
-
-class PlayedKubeletError(Exception):
-    def __init__(self, code: int, text: str) -> None:
-        super().__init__(text)
-        self.code = code
 
 
 class Kubelets:
@@ -59,26 +54,24 @@ class Kubelets:
                     self._find(namespace, name, "")
                     await self._join(scope, "portforward", f"{namespace}/{name}", query)
                 case _:
-                    raise PlayedKubeletError(501, "played nodes only answer logs, exec, attach and port-forward")
-        except PlayedKubeletError as error:
+                    raise StatusError(501, "", "played nodes only answer logs, exec, attach and port-forward")
+        except StatusError as error:
             await _start(send, error.code)
             await send({"type": "http.response.body", "body": str(error).encode()})
 
     def _find(self, namespace: str, name: str, container: str) -> fates.Pod:
         pod = self._players.pod(namespace, name)
         if pod is None:
-            raise PlayedKubeletError(404, f'pod "{name}_{namespace}" does not exist')
+            raise StatusError(404, "NotFound", f'pod "{name}_{namespace}" does not exist')
         if pod.status.phase in ("", "Pending"):
-            raise PlayedKubeletError(
-                400, f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating'
-            )
+            raise bad_request(f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating')
         return pod
 
     # Logs
 
     async def _send_log(self, pod: fates.Pod, query: Mapping[str, list[str]], send: Any) -> None:
         if "previous" in query and not self._players.has_restarted(pod):
-            raise PlayedKubeletError(400, f'previous terminated container in pod "{pod.metadata.name}" not found')
+            raise bad_request(f'previous terminated container in pod "{pod.metadata.name}" not found')
         await _start(send, 200)
         await send({"type": "http.response.body", "body": self._log(pod, query), "more_body": True})
         if "follow" in query:
@@ -110,7 +103,7 @@ class Kubelets:
     async def _join(self, scope: Any, kind: str, pod: str, query: Mapping[str, list[str]]) -> None:
         upgrade = scope.get("extensions", {}).get("skiff.upgrade")
         if upgrade is None:
-            raise PlayedKubeletError(400, "Upgrade request required")
+            raise bad_request("Upgrade request required")
         is_terminal = "tty" in query
         wanted = WantedChannels("input" in query, "output" in query, "error" in query and not is_terminal, is_terminal)
         ports = [int(port) for text in query.get("port", ()) for port in text.split(",")]

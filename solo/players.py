@@ -9,17 +9,15 @@ from collections.abc import Awaitable, Callable
 from itertools import count
 from typing import Any
 
-import msgspec
-
 from apimachinery import RELEASE, Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
 from component_base.tasks import spawn
+from controller_manager.views import Node
 from kubeclient.agreements import node_features, node_folders
 from kubeclient.events import EventRecorder, reference_to
 from kubeclient.failures import failures
 from kubeclient.informer import Informer
 from kubeclient.rest import MERGE, RestClient
-from kubeclient.views import Condition, Meta
 from solo import fates, toolbox
 from solo.clock import ClusterClock
 from solo.lives import ENDED, Life
@@ -34,15 +32,6 @@ AT_ONCE = 32
 #: The longest pause before a failed write is repeated.
 RETRY_SECONDS = 10.0
 NODE_NETWORK, POD_NETWORK = "10.1.0.0", "10.244.0.0"
-
-
-class NodeStatus(msgspec.Struct):
-    conditions: list[Condition] = []
-
-
-class Node(msgspec.Struct):
-    metadata: Meta
-    status: NodeStatus = msgspec.field(default_factory=NodeStatus)
 
 
 class Players:
@@ -120,7 +109,7 @@ class Players:
             await self._write(self._client.create, LEASES, lease, once=True)  # somebody has deleted it
         node = self._nodes.get(name)
         self._on_node(None, node)  # an answer may have failed; it is not just repeated, since the order may change
-        if node is not None and any(one.type == "Ready" and one.status == "Unknown" for one in node.status.conditions):
+        if node is not None and node.is_silent:
             # The node controller has given up the node and called its pods unready: the node says how they are.
             status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
             await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status, once=True)

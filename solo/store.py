@@ -71,8 +71,8 @@ def fill(machine: StoreMachine, content: Iterable[tuple[bytes, bytes]]) -> None:
     machine.apply([AppliedEntry(index, OnlyMember.term, put) for index, put in enumerate(puts, 1)])
 
 
-def offer_store(loop: ClusterLoop, host: str, clock: Clock, rng: Rng, machine: StoreMachine) -> Http2Host:
-    """Starts a store; connections to `host` on this loop reach it. The result can listen on ports, too."""
+def offer_store(loop: ClusterLoop, clock: Clock, rng: Rng, machine: StoreMachine) -> Http2Host:
+    """Starts a store; connections to STORE on this loop reach it. The result can listen on ports, too."""
     served = Http2Host(services(OnlyMember(machine), machine, clock, rng, StoreLimits()))
-    loop.offer(host, lambda: ServerConnection(served))
+    loop.offer(STORE, lambda: ServerConnection(served))
     return served

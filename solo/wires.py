@@ -169,9 +169,6 @@ class End(asyncio.Transport):
         if not self._is_closing and data:
             self.peer._arrive(bytes(data))
 
-    def get_write_buffer_size(self) -> int:
-        return self.peer._held_bytes
-
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
         """Ignored: all connections have the same limits."""
 
@@ -216,9 +213,6 @@ class End(asyncio.Transport):
         self._is_reading = True
         if self._held or self.peer._is_closing:
             self._look()
-
-    def is_reading(self) -> bool:
-        return self._is_reading
 
     # The end
 

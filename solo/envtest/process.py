@@ -17,7 +17,7 @@ from etcd_raft.store.machine import StoreMachine
 from solo.clock import ClusterClock
 from solo.envtest.program import AGAIN, peer
 from solo.quick_imports import Keeper
-from solo.store import STORE, OnlyMember, offer_store
+from solo.store import OnlyMember, offer_store
 from solo.wires import ClusterLoop
 
 
@@ -47,7 +47,7 @@ async def _run(loop: ClusterLoop, program: socket.socket, keeper: Keeper) -> Non
             os._exit(0)
 
     loop.add_reader(program, end)
-    store = offer_store(loop, STORE, clock, system_rng(), machine)
+    store = offer_store(loop, clock, system_rng(), machine)
     store.plain = Monitoring(OnlyMember(machine), lambda: b"").answer
     for address in settings.listen_client:
         store.add_listener(address.target, settings.client_tls if address.is_tls else None)

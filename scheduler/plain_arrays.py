@@ -81,18 +81,8 @@ class Column(list[Any]):
             return Column(compress(self, index))
         return Column(map(super().__getitem__, index))
 
-    def __setitem__(self, index: Any, value: Any) -> None:
-        if isinstance(index, list):
-            for row in index:
-                super().__setitem__(row, value)
-        else:
-            super().__setitem__(index, value)
-
     def any(self) -> bool:
         return any(self)
-
-    def sum(self) -> Any:
-        return sum(self)
 
     def max(self, initial: float = -inf) -> Any:
         return max(self, default=initial) if initial == -inf else max([initial, *self])

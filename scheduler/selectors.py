@@ -61,7 +61,7 @@ def column_mask(expression: Requirement, table: NodeTable) -> Mask:
 
 def name_mask(expression: Requirement, table: NodeTable) -> Mask:
     """`metadata.name` is the only field that node selectors support."""
-    wanted = [table.rows[name] for name in expression.values if name in table.rows]
     mask = np.zeros(table.size, dtype=np.bool_)
-    mask[wanted] = True
+    for name in table.rows.keys() & expression.values:
+        mask[table.rows[name]] = True
     return ~mask if expression.operator == "NotIn" else mask

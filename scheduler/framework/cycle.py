@@ -62,7 +62,7 @@ def explained(pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nomina
         mask &= verdict.passing(table)
         if not mask.any():
             # As upstream: reasons sorted alphabetically, each with its number of nodes.
-            counted = ", ".join(sorted(f"{int(found.sum())} {text}" for text, found in reasons.items() if text))
+            counted = ", ".join(sorted(f"{np.count_nonzero(found)} {text}" for text, found in reasons.items() if text))
             message = f"0/{len(table)} nodes are available:{f' {counted}.' if counted else ''}"
             return SchedulingDecision(None, message, frozenset(blocked))
     return SchedulingDecision(choose(pod, table, mask, np.zeros(table.size), profile.scores, rng, nominated))

@@ -97,10 +97,8 @@ class NodeDeclaredFeatures:
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         if not pod.needs_restarts_of_all:
             return FilterResult()
-        lacking = table.live.copy()
-        for row, node in enumerate(table.nodes):
-            if node is not None and RESTART_ALL in node.status.declaredFeatures:
-                lacking[row] = False
+        rows = (node is not None and RESTART_ALL not in node.status.declaredFeatures for node in table.nodes)
+        lacking = np.fromiter(rows, np.bool_, table.size)
         return FilterResult({"node(s) didn't match Pod's required features": lacking})
 
 

@@ -118,17 +118,14 @@ class VolumeBinding:
     def bindings_of(self, claims: list[volumes.Claim], table: NodeTable, node: str) -> list[Binding] | None:
         """A different volume for each claim, smallest claim first; None if one of them finds none."""
         chosen: list[Binding] = []
-        taken: set[str] = set()
         for claim in sorted(claims, key=lambda c: volumes.storage(c.spec.resources.requests)):
-            one = self._binding(claim, taken, table, node)
+            one = self._binding(claim, chosen, table, node)
             if one is None:
                 return None
-            if one.volume is not None:
-                taken.add(one.volume.metadata.name)
             chosen.append(one)
         return chosen
 
-    def _binding(self, claim: volumes.Claim, taken: set[str], table: NodeTable, node: str) -> Binding | None:
+    def _binding(self, claim: volumes.Claim, chosen: list[Binding], table: NodeTable, node: str) -> Binding | None:
         assumed, chosen_node = self._assumed.get(claim.metadata.key, (None, ""))
         if assumed is not None and assumed.volume is not None:
             return Binding(claim, assumed.volume) if _reaches(assumed.volume, table, node) else None
@@ -137,7 +134,8 @@ class VolumeBinding:
         if chosen_node not in ("", node):
             return None
         if not chosen_node:
-            taken = taken | {one.volume.metadata.name for one, _ in self._assumed.values() if one.volume is not None}
+            others = *chosen, *(one for one, _ in self._assumed.values())
+            taken = {one.volume.metadata.name for one in others if one.volume is not None}
             free = [one for one in self._storage.volumes_for(claim) if one.metadata.name not in taken]
             # With a volume that is reserved for it, the claim gets no other one.
             own = [one for one in free if one.spec.claimRef and not volumes.mismatch(one, claim, is_reserved=True)]

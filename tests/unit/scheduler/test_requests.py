@@ -72,6 +72,6 @@ def test_a_pod_that_was_made_smaller_leaves_room(is_whole: bool) -> None:
         status = told if is_whole else {"containerStatuses": [{"name": "c", **told}]}
         spec = msgspec.to_builtins(pod)["spec"] | ({} if is_whole else {"resources": None})
         cache.set_pod(PodInfo(msgspec.convert({**msgspec.to_builtins(pod), "spec": spec, "status": status}, Pod)))
-        counted.append(int(cache.table.requested["cpu"].sum()))
+        counted.append(int(sum(cache.table.requested["cpu"])))
     cache.remove_pod(pod.metadata.uid)
-    assert [*counted, int(cache.table.requested["cpu"].sum())] == [3000, 3000, 1000, 0]
+    assert [*counted, int(sum(cache.table.requested["cpu"]))] == [3000, 3000, 1000, 0]

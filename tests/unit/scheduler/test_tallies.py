@@ -209,7 +209,7 @@ def test_an_answer_is_the_number_of_matching_pods_on_each_node() -> None:
     assert {name: int(counts[row]) for name, row in cache.table.rows.items()} == {"n1": 2, "n2": 1}
     cache.forget("uid-w0")
     cache.remove_node("n2")
-    assert int(cache.tallies.ask(question).sum()) == 1
+    assert int(sum(cache.tallies.ask(question))) == 1
 
 
 def test_labels_and_taints_of_replaced_nodes_are_forgotten() -> None:

@@ -92,13 +92,9 @@ class Script:
     memory: Quantity = NOTHING
 
     @property
-    def is_final(self) -> bool:
-        return self.fate in FINAL
-
-    @property
     def ends(self) -> bool:
         """Whether containers end by themselves."""
-        return self.is_final or self.fate in ("CrashLoopBackOff", "OOMKilled")
+        return self.fate in FINAL or self.fate in ("CrashLoopBackOff", "OOMKilled")
 
     def answer(self, command: Sequence[str]) -> str | int | None:
         """None if the test gives no answer to the command."""

@@ -5,8 +5,9 @@ from operator import attrgetter
 
 from apimachinery import Obj, timestamps
 from component_base.durations import format_duration
+from kubeclient.plan import soonest
 from kubelet.backoff import Backoff
-from solo.fates import Container, Pod, Script
+from solo.fates import FINAL, Container, Pod, Script
 
 #: How long a failed pull shows as ErrImagePull before it shows as ImagePullBackOff, as in the kubelet. After the same
 #: time, a container looks again for settings that are missing.
@@ -62,7 +63,7 @@ class Life:
             self.kill(now)
             self.verdict = {"reason": PAST_DEADLINE.reason, "message": PAST_DEADLINE.message}
         due = None if self.phase in ENDED else self._follow(script, now)
-        return None if self.phase in ENDED else min((one for one in (due, left) if one is not None), default=None)
+        return None if self.phase in ENDED else soonest(due, left)
 
     def _follow(self, script: Script, now: float) -> float | None:
         if self.phase == "Pending" and script.fate == "Pending":
@@ -135,7 +136,7 @@ class Life:
         times = {"startedAt": timestamps.format(self.started_at or now), "finishedAt": timestamps.format(now)}
         ended = {"terminated": {"exitCode": code, "reason": reason, **times}}
         policy = self.pod.spec.restartPolicy
-        if script.is_final or policy == "Never" or (policy == "OnFailure" and not code):
+        if script.fate in FINAL or policy == "Never" or (policy == "OnFailure" and not code):
             self.phase, self.state = "Failed" if code or script.fate == "Failed" else "Succeeded", ended
             if script.fate == "Evicted":
                 self.verdict = {"reason": "Evicted", "message": "The node was low on resource: memory. "}

@@ -24,8 +24,10 @@ Factory = Callable[[], asyncio.BaseProtocol]
 class _Selector(selectors.DefaultSelector):
     """Calls `at_rest` when the loop has nothing to do except wait."""
 
-    #: Returns True if it has woken a task; then the loop does not wait.
-    at_rest: Callable[[], bool] = staticmethod(lambda: False)
+    def __init__(self, at_rest: Callable[[], bool]) -> None:
+        """`at_rest` returns True if it has woken a task; then the loop does not wait."""
+        super().__init__()
+        self.at_rest = at_rest
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout is None or timeout > SOON:
@@ -37,7 +39,7 @@ class _Selector(selectors.DefaultSelector):
 
 class ClusterLoop(asyncio.SelectorEventLoop):
     def __init__(self) -> None:
-        super().__init__(self._new_selector())
+        super().__init__(_Selector(self._at_rest))
         self._resting: list[asyncio.Future[None]] = []
         self._in_threads = 0
         self._offered: dict[str, Factory] = {}
@@ -71,11 +73,6 @@ class ClusterLoop(asyncio.SelectorEventLoop):
         for end in (server, client):
             end.get_protocol().connection_made(end)
         return client, client.get_protocol()
-
-    def _new_selector(self) -> _Selector:
-        selector = _Selector()
-        selector.at_rest = self._at_rest
-        return selector
 
     async def rest(self) -> None:
         """Waits until the process is idle: every task waits for a timer or for input from outside."""
@@ -119,7 +116,7 @@ class ClusterLoop(asyncio.SelectorEventLoop):
         self.set_default_executor(self._threads)
         inner: Any = self  # asyncio has no public way to change a loop's selector
         inner._selector.close()  # closes only this process's reference to the shared epoll instance
-        inner._selector = self._new_selector()
+        inner._selector = _Selector(self._at_rest)
         inner._ssock.close()
         inner._csock.close()
         inner._internal_fds -= 1

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from apimachinery import Obj, timestamps
-from controller_manager.cronjob.schedule import CronJob, CronJobStatus, Due, JobReference, due, stamp, zone_of
+from controller_manager.cronjob.schedule import CronJob, CronJobStatus, Due, JobReference, due, zone_of
 from controller_manager.job.views import COLLECTION as JOBS
 from controller_manager.job.views import Job
 from controller_manager.ownership import OwnerKind, by_controller, controlled
@@ -164,7 +164,8 @@ class _Round:
         announce = Announce(self.owner.event_reference(), done, failed)
         template, namespace = decoded(self.found.spec.jobTemplate), self.found.metadata.namespace
         given = template.get("metadata") or {}
-        notes = {**(given.get("annotations") or {}), SCHEDULED: stamp(at, zone_of(self.found))}
+        stamp = datetime.fromtimestamp(at, zone_of(self.found)).isoformat().replace("+00:00", "Z")  # RFC 3339
+        notes = {**(given.get("annotations") or {}), SCHEDULED: stamp}
         meta: Obj = {"name": self._name(at), "namespace": namespace, "ownerReferences": [self.owner.reference()]}
         meta |= {"labels": given.get("labels") or {}, "annotations": notes}
         body = {"apiVersion": "batch/v1", "kind": "Job", "metadata": meta, "spec": template.get("spec") or {}}

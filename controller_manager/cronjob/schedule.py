@@ -1,7 +1,7 @@
 """For which time of its schedule a CronJob needs a Job now, and when to check again."""
 
 from dataclasses import dataclass
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, tzinfo
 
 import msgspec
 from msgspec import Struct
@@ -103,8 +103,3 @@ def latest(schedule: cron.Schedule, zone: tzinfo, since: float, now: float) -> t
     while moment is not None and moment <= now:
         found, moment = moment, schedule.next(moment, zone)
     return found, missed
-
-
-def stamp(moment: float, zone: tzinfo) -> str:
-    """RFC 3339 in the schedule's time zone."""
-    return datetime.fromtimestamp(moment, zone).isoformat().replace("+00:00", "Z")

@@ -10,12 +10,10 @@
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from msgspec.structs import replace
-
 from controller_manager import conditions, history
 from controller_manager.daemonset import placement
 from controller_manager.daemonset.placement import HASH_LABEL, DaemonSet, node_of, pod_for
-from controller_manager.daemonset.rollout import DaemonRollout, Moves, NodePods, counts, moves, roll
+from controller_manager.daemonset.rollout import DaemonRollout, Moves, NodePods, moves, roll, status
 from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
 from controller_manager.views import Node, Pod, next_available
 from kubeclient.informer import Informers
@@ -89,7 +87,8 @@ class DaemonSetController(Controller):
         used = {pod.metadata.labels.get(HASH_LABEL) for pod in pods}
         live = {one.metadata.name for one in past.old if one.metadata.labels.get(HASH_LABEL) in used}
         gone = history.outdated(past.old, live, found.spec.revisionHistoryLimit)
-        batches: list[Sequence[Action]] = [[*pod_claims, *past.actions], self._status(view, places, past), done, gone]
+        told = conditions.status_change(found, COLLECTION, status(view, places, past.collisions))
+        batches: list[Sequence[Action]] = [[*pod_claims, *past.actions], told, done, gone]
         return Plan(batches, soonest(again, next_available(pods, found.spec.minReadySeconds, now)))
 
     def _places(self, found: DaemonSet, pods: Sequence[Pod]) -> tuple[list[NodePods], list[Pod]]:
@@ -140,12 +139,6 @@ class DaemonSetController(Controller):
         delay = min(delay * 2, MAX_DELAY) or FIRST_DELAY
         self._failing[at] = (now + delay, delay)
         return 0.0
-
-    def _status(self, view: DaemonRollout, places: Sequence[NodePods], past: history.History) -> list[Action]:
-        found, old = view.found, view.found.status
-        collisions, generation = past.collisions or old.collisionCount, found.metadata.generation
-        new = replace(old, **counts(view, places), observedGeneration=generation, collisionCount=collisions)
-        return conditions.status_change(found, COLLECTION, new)
 
 
 def _placing(node: Node) -> tuple[Any, ...]:

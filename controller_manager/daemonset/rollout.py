@@ -1,10 +1,10 @@
 """A DaemonSet's next steps: missing pods are created, unwanted ones removed, and those of an old template replaced."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from apimachinery import timestamps
-from controller_manager.daemonset.placement import HASH_LABEL, DaemonSet, RollingUpdateDaemonSet
+from controller_manager.daemonset.placement import HASH_LABEL, DaemonSet, DaemonSetStatus, RollingUpdateDaemonSet
 from controller_manager.views import Pod, is_available, scaled
 
 
@@ -49,10 +49,6 @@ class DaemonRollout:
 
     def surge(self, desired: int) -> int:
         return scaled(self.bounds.maxSurge, desired, round_up=True) if self.rolling else 0
-
-    def unavailable(self, desired: int) -> int:
-        wanted = scaled(self.bounds.maxUnavailable, desired, round_up=True)
-        return 1 if wanted == 0 and self.surge(desired) == 0 else wanted
 
     @property
     def rolling(self) -> bool:
@@ -110,7 +106,8 @@ def roll(view: DaemonRollout, places: Sequence[NodePods]) -> Moves:
                 broken.append(pod)
         elif not view.is_new(pod):
             serving.append(pod)
-    room = max(view.unavailable(desired) - unavailable, 0)
+    limit = scaled(view.bounds.maxUnavailable, desired, round_up=True) or 1  # or the roll-out could not begin
+    room = max(limit - unavailable, 0)
     return Moves(delete=[*broken, *serving[:room]])
 
 
@@ -145,17 +142,19 @@ def _roll_with_surge(view: DaemonRollout, places: Sequence[NodePods], surge: int
     return result
 
 
-def counts(view: DaemonRollout, places: Sequence[NodePods]) -> Mapping[str, int]:
-    """The counts in the status."""
+def status(view: DaemonRollout, places: Sequence[NodePods], collisions: int) -> DaemonSetStatus:
     wanted = [place.pods for place in places if place.wanted]
     first = [min(pods, key=view.order) for pods in wanted if pods]
     available = sum(map(view.available, first))
-    return {
-        "desiredNumberScheduled": len(wanted),
-        "currentNumberScheduled": len(first),
-        "numberMisscheduled": sum(bool(place.pods) for place in places if not place.wanted),
-        "numberReady": sum(pod.is_ready for pod in first),
-        "updatedNumberScheduled": sum(map(view.is_new, first)),
-        "numberAvailable": available,
-        "numberUnavailable": len(wanted) - available,
-    }
+    return DaemonSetStatus(
+        observedGeneration=view.found.metadata.generation,
+        desiredNumberScheduled=len(wanted),
+        currentNumberScheduled=len(first),
+        numberMisscheduled=sum(bool(place.pods) for place in places if not place.wanted),
+        numberReady=sum(pod.is_ready for pod in first),
+        updatedNumberScheduled=sum(map(view.is_new, first)),
+        numberAvailable=available,
+        numberUnavailable=len(wanted) - available,
+        collisionCount=collisions or view.found.status.collisionCount,
+        conditions=view.found.status.conditions,
+    )

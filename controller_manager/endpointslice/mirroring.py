@@ -7,6 +7,7 @@ from collections.abc import Callable
 from functools import partial
 
 from controller_manager.endpointslice import slices
+from controller_manager.endpointslice.controller import COLLECTION
 from controller_manager.endpointslice.subsets import packed
 from controller_manager.ownership import OwnerKind
 from controller_manager.views import Endpoint, Endpoints, EndpointSlice, Service
@@ -19,7 +20,6 @@ MANAGER = "endpointslicemirroring-controller.k8s.io"
 SKIP = "endpointslice.kubernetes.io/skip-mirror"
 LEADER = "control-plane.alpha.kubernetes.io/leader"
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
-COLLECTION = "/apis/discovery.k8s.io/v1/endpointslices"
 MAX_ADDRESSES = 1000
 _service_of = partial(slices.service_of, manager=MANAGER)
 

@@ -77,12 +77,11 @@ def count(pods: Sequence[Pod], metrics: dict[str, Measured], is_cpu: bool, patie
     """Raises Unknown if no pod has a usable value."""
     if not pods:
         raise Unknown("no pods returned by selector while calculating replica count")
-    values = {name: measured.value for name, measured in metrics.items()}
-    ready, unready, missing = 0, set(), set()
+    ready, unready, missing, ignored = 0, set(), set(), set()
     for pod in pods:
         name = pod.metadata.name
         if pod.metadata.deletionTimestamp is not None or pod.status.phase == "Failed":
-            values.pop(name, None)
+            ignored.add(name)
         elif pod.status.phase == "Pending":
             unready.add(name)
         elif name not in metrics:
@@ -91,8 +90,7 @@ def count(pods: Sequence[Pod], metrics: dict[str, Measured], is_cpu: bool, patie
             unready.add(name)
         else:
             ready += 1
-    for name in unready:
-        values.pop(name, None)
+    values = {name: one.value for name, one in metrics.items() if name not in ignored and name not in unready}
     if not values:
         raise Unknown("did not receive metrics for targeted pods (pods might be unready)")
     return Counted(values, ready, unready, missing)

@@ -201,10 +201,8 @@ class DeviceTaintEvictionController(Evictor):
         """The devices of the newest generation of each pool, with their taints."""
         if self._published is None:
             specs = [one.spec for one in self._slices.values()]
-            newest: dict[tuple[str, str], int] = {}
-            for one in specs:
-                pool = one.driver, one.pool.name
-                newest[pool] = max(one.pool.generation, newest.get(pool, 0))
+            specs.sort(key=lambda one: one.pool.generation)
+            newest = {(one.driver, one.pool.name): one.pool.generation for one in specs}
             present = (one for one in specs if one.pool.generation == newest[one.driver, one.pool.name])
             self._published = {(s.driver, s.pool.name, one.name): one.taints for s in present for one in s.devices}
         return self._published

@@ -167,10 +167,8 @@ class NodeLifecycleController(Controller):
         """Seconds until the node counts as unreachable; zero or negative if it does."""
         name, now = node.metadata.name, self._clock.monotonic()
         shown = tuple((one.type, one.lastHeartbeatTime) for one in node.status.conditions)
-        heard = self._heard.get(name)
-        if heard is None:
-            heard = self._heard[name] = Heard(None, shown, now)
-        elif heard.status != shown:
+        heard = self._heard.setdefault(name, Heard(None, shown, now))
+        if heard.status != shown:
             if heard.status or not node.is_silent:
                 heard.at = now
             heard.status = shown

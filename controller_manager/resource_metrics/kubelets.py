@@ -194,12 +194,10 @@ class Kubelets:
             if now - max(one.read, one.good_until) > LONGEST_WINDOW and not one.turn.locked():
                 del self._known[name]
                 await self._connections.forget(one.server)
-        known = []
         for name, server in servers.items():
-            found = self._known.get(name)
-            if found is None or found.server != server:
-                found = self._known[name] = _Kubelet(server)
-            known.append((name, found))
+            if name not in self._known or self._known[name].server != server:
+                self._known[name] = _Kubelet(server)
+        known = [(name, self._known[name]) for name in servers]
         await asyncio.gather(*(self._renew(name, one) for name, one in known))
         read = ((name, one.before, one.last) for name, one in known if one.last is not None)
         return {name: NodeUse(used(old.node, new.node), used_by_pods(old, new)) for name, old, new in read}

@@ -111,11 +111,10 @@ def _condemned(view: StatefulRollout, replicas: Sequence[Pod | None], condemned:
             result.delete += [pod for pod in condemned if pod.metadata.deletionTimestamp is None]
         return True
     unavailable = [pod for pod in [*replicas, *reversed(condemned)] if not view.available(pod)]
-    for pod in condemned:
+    for pod in condemned[:1]:
         if pod.metadata.deletionTimestamp is None and (view.available(pod) or pod is unavailable[0]):
             result.delete.append(pod)
-        return False
-    return True
+    return not condemned
 
 
 def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves) -> None:

@@ -3,10 +3,10 @@
 Upstream checks this where roles are stored; here it is a validating admission plugin with the same answers.
 """
 
-from apimachinery import Obj, errors
+from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apimachinery.fields import aggregate, quote
-from apiserver.admission.chain import Plugin
+from apiserver.admission.chain import Plugin, refuse
 from apiserver.authz.rbac import GROUP, MASTERS, RbacIndex
 from apiserver.ports import AdmissionRequest, Attributes, Authorizer
 from kinds.rbac.rules import ALL, AccessRule, missing, quoted_list
@@ -49,7 +49,7 @@ class EscalationCheck(Plugin):
             try:
                 self._confirm(request, EVERYTHING)
             except StatusError:
-                raise self._refusal(request, "must have cluster-admin privileges to use the aggregationRule") from None
+                raise refuse(request, "must have cluster-admin privileges to use the aggregationRule") from None
 
     async def _may(self, request: AdmissionRequest, verb: str, plural: str, name: str) -> bool:
         return await self._allowed(
@@ -66,12 +66,7 @@ class EscalationCheck(Plugin):
         why = f"{person} is attempting to grant RBAC permissions not currently held:\n{text}"
         if problems:
             why += f"; resolution errors: {aggregate(problems)}"
-        raise self._refusal(request, why)
-
-    @staticmethod
-    def _refusal(request: AdmissionRequest, why: str) -> StatusError:
-        name = request.name or (request.obj or {}).get("metadata", {}).get("name", "")
-        return errors.forbidden(request.info.plural, GROUP, name, why)
+        raise refuse(request, why)
 
 
 def _aggregates(role: Obj | None) -> bool:

@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Any
 
 from apimachinery import Obj
+from apimachinery.fields import aggregate
 from apimachinery.quantity import Quantity
 from apiserver.admission.chain import CORE, PODS, Plugin, refuse
 from apiserver.ports import AdmissionRequest, Operation
@@ -30,9 +31,8 @@ class LimitRanger(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         for one in self._applying(request):
             judge = judge_pod if request.info.plural == "pods" else judge_claim
-            problems = list(dict.fromkeys(judge(request.new, one)))
-            if problems:
-                raise refuse(request, problems[0] if len(problems) == 1 else f"[{', '.join(problems)}]")
+            if problems := list(judge(request.new, one)):
+                raise refuse(request, aggregate(problems))
 
     def _applying(self, request: AdmissionRequest) -> Iterator[Obj]:
         """The LimitRanges of the namespace; none if this request cannot change anything they limit."""

@@ -101,9 +101,7 @@ class NamespaceLifecycle(Plugin):
         namespace = self._objects.get(NAMESPACES, "", name)
         is_distrusted = self._deleted.get(name, 0.0) > self._clock.monotonic()
         if namespace is None or (is_distrusted and phase(namespace) == "Active"):
-            namespace = await self._objects.get_latest(NAMESPACES, "", name)
-        if namespace is None:
-            raise errors.not_found("namespaces", "", name)
+            return await self._objects.needed(NAMESPACES, "", name, newest=True)
         return namespace
 
 

@@ -70,18 +70,18 @@ class ServiceAccount(Plugin):
         found = self._objects.get(ACCOUNTS, request.namespace, name)
         if found is not None:
             return found
-        attempts = ATTEMPTS if name == DEFAULT_ACCOUNT else 1
-        for attempt in range(attempts):
+        failed = f"error looking up service account {request.namespace}/{name}"
+        for attempt in range(ATTEMPTS if name == DEFAULT_ACCOUNT else 1):
             if attempt:
                 await self._clock.sleep(self._rng.uniform(0.1, 0.2))
             try:
                 found = await self._objects.get_latest(ACCOUNTS, request.namespace, name)
             except StatusError as error:
-                raise refuse(request, _lookup_failed(request.namespace, name, error.message)) from error
+                raise refuse(request, f"{failed}: {error.message}") from error
             if found is not None:
                 return found
         absent = not_found("serviceaccount", "", name).message
-        raise refuse(request, _lookup_failed(request.namespace, name, absent))
+        raise refuse(request, f"{failed}: {absent}")
 
     def _mount_token(self, spec: dict[str, Any]) -> None:
         volumes = spec.get("volumes") or []
@@ -148,7 +148,3 @@ def limit_secrets(request: AdmissionRequest, account: Obj, containers: Iterable[
     if lacking := lacking | (pulls - own):
         names = ", ".join(map(str, lacking))
         raise refuse(request, f"service account {account['metadata']['name']} does not reference the secrets {names}")
-
-
-def _lookup_failed(namespace: str, name: str, why: str) -> str:
-    return f"error looking up service account {namespace}/{name}: {why}"

@@ -36,8 +36,7 @@ class CallFailed(Exception):
 class Webhooks(Plugin):
     """Base of the two plugins. If no rule matches, a request costs one dictionary lookup."""
 
-    #: The plural of the configurations.
-    plural: ClassVar[str]
+    told_by: ClassVar[tuple[str, str]]
     kind: ClassVar[str]
     #: Prefix of the keys of audit annotations.
     noted_as: ClassVar[str]
@@ -47,7 +46,7 @@ class Webhooks(Plugin):
     def __init__(
         self, objects: Objects, client: WebhookClient, catalog: Catalog, clock: Clock, authorizer: Authorizer
     ) -> None:
-        self._hooks = Hooks(objects, self.plural, catalog)
+        self._hooks = Hooks(objects, self.told_by[1], catalog)
         self.listeners = self._hooks.listeners
         self._objects = objects
         self._client = client
@@ -140,8 +139,7 @@ class Webhooks(Plugin):
 
 class MutatingWebhooks(Webhooks):
     name = "MutatingAdmissionWebhook"
-    plural = "mutatingwebhookconfigurations"
-    told_by = ("admissionregistration.k8s.io", plural)
+    told_by = ("admissionregistration.k8s.io", "mutatingwebhookconfigurations")
     kind = "admit"
     noted_as = webhook_records.MUTATING
 
@@ -183,8 +181,7 @@ class MutatingWebhooks(Webhooks):
 
 class ValidatingWebhooks(Webhooks):
     name = "ValidatingAdmissionWebhook"
-    plural = "validatingwebhookconfigurations"
-    told_by = ("admissionregistration.k8s.io", plural)
+    told_by = ("admissionregistration.k8s.io", "validatingwebhookconfigurations")
     kind = "validating"
     noted_as = webhook_records.VALIDATING
 

@@ -13,40 +13,24 @@ DEFAULT_SHARES = 30
 SMOOTHING = 0.977
 
 
-@dataclass(frozen=True, slots=True)
 class LevelSettings:
     """Settings of one level. An `exempt` level is never limited, but the seats it uses are missing to others."""
 
-    name: str
-    uid: str
-    exempt: bool
-    shares: int
-    lendable_percent: int
-    borrowing_percent: int | None
-    shape: Shape
-
-
-def settings_of(obj: Obj) -> LevelSettings:
-    spec = obj["spec"]
-    exempt = spec.get("type") == "Exempt"
-    part = spec.get("exempt" if exempt else "limited") or {}
-    shares = part.get("nominalConcurrencyShares")
-    shares = (0 if exempt else DEFAULT_SHARES) if shares is None else shares
-    response = part.get("limitResponse") or {}
-    shape = Shape()
-    if not exempt and response.get("type") == "Queue":
-        queuing = response.get("queuing") or {}
-        shape = Shape(queuing.get("queues") or 64, queuing.get("handSize") or 8, queuing.get("queueLengthLimit") or 50)
-    metadata = obj["metadata"]
-    return LevelSettings(
-        metadata["name"],
-        metadata.get("uid") or "",
-        exempt,
-        int(shares),
-        int(part.get("lendablePercent") or 0),
-        part.get("borrowingLimitPercent"),
-        shape,
-    )
+    def __init__(self, obj: Obj) -> None:
+        metadata, spec = obj["metadata"], obj["spec"]
+        self.name: str = metadata["name"]
+        self.uid: str = metadata.get("uid") or ""
+        self.exempt: bool = spec.get("type") == "Exempt"
+        part = spec.get("exempt" if self.exempt else "limited") or {}
+        shares = part.get("nominalConcurrencyShares")
+        self.shares = (0 if self.exempt else DEFAULT_SHARES) if shares is None else int(shares)
+        self.lendable_percent = int(part.get("lendablePercent") or 0)
+        self.borrowing_percent: int | None = part.get("borrowingLimitPercent")
+        self.shape = Shape()
+        response = part.get("limitResponse") or {}
+        if not self.exempt and response.get("type") == "Queue":
+            told = response.get("queuing") or {}
+            self.shape = Shape(told.get("queues") or 64, told.get("handSize") or 8, told.get("queueLengthLimit") or 50)
 
 
 @dataclass(frozen=True, slots=True)

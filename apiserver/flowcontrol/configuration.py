@@ -5,7 +5,7 @@ changes.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any
 
 from apimachinery import Obj
@@ -59,8 +59,8 @@ class Configuration:
         self._wishes: dict[str, allocation.SeatDemand] = {}
         self.counts: dict[tuple[str, str], Counts] = {}
         self._remembered: dict[tuple[object, ...], Flow] = {}
-        #: The schemas that name a user or its groups: most do not, and the requests of one user differ in many ways.
-        self._of_users: dict[tuple[str, tuple[str, ...]], list[FlowSchema]] = {}
+        #: The rules that name a user or its groups: most do not, and the requests of one user differ in many ways.
+        self._of_users: dict[tuple[str, tuple[str, ...]], list[tuple[FlowSchema, Obj]]] = {}
         empty_at_rest(self._forget)
         self._stale = True
         self.listeners: list[Callable[[], None]] = []
@@ -106,8 +106,8 @@ class Configuration:
     def _classify(self, user: User, target: RequestTarget) -> Flow:
         who = user.name, user.groups
         if who not in self._of_users:
-            self._of_users[who] = [about for one in self._schemas if (about := one.about(user)) is not None]
-        schema = next((one for one in self._of_users[who] if one.matches(user, target)), self._schemas[-1])
+            self._of_users[who] = [(one, rule) for one in self._schemas for rule in one.rules_about(user)]
+        schema = next((one for one, rule in self._of_users[who] if matches(rule, target)), self._schemas[-1])
         level = self.levels[schema.level]
         held = self.seats[schema.level]
         counts = self.counts[level.name, schema.name] = self.counts.get((level.name, schema.name)) or Counts()
@@ -131,7 +131,7 @@ class Configuration:
         shipped_levels, shipped_schemas = built_in("PriorityLevelConfiguration"), built_in("FlowSchema")
         levels = {name: shipped_levels[name] for name in MANDATORY} | self._present("prioritylevelconfigurations")
         schemas = {name: shipped_schemas[name] for name in MANDATORY} | self._present("flowschemas")
-        self.settings = [allocation.settings_of(obj) for _, obj in sorted(levels.items())]
+        self.settings = [allocation.LevelSettings(obj) for _, obj in sorted(levels.items())]
         self.seats = allocation.nominal(self._server, self.settings)
         for gone in self.levels.keys() - levels.keys():
             del self.levels[gone], self._wishes[gone]
@@ -142,7 +142,7 @@ class Configuration:
                 self.levels[one.name] = level = Level(one.name, one.uid, limit, one.shape)
                 self._wishes[one.name] = allocation.SeatDemand()
             level.uid = one.uid
-        known = [compiled(obj) for obj in schemas.values()]
+        known = [FlowSchema(obj) for obj in schemas.values()]
         # The first one that matches decides.
         self._schemas = sorted(
             (one for one in known if one.level in self.levels), key=lambda one: (one.precedence, one.name)
@@ -173,23 +173,20 @@ def info(plural: str) -> ResourceInfo:
 ACCOUNT_PREFIX = "system:serviceaccount:"
 
 
-@dataclass(frozen=True, slots=True)
 class FlowSchema:
-    name: str
-    uid: str
-    level: str
-    precedence: int
-    #: ByUser or ByNamespace; empty if all requests of the schema are one flow.
-    distinguisher: str
-    rules: Sequence[Mapping[str, Any]]
+    def __init__(self, obj: Obj) -> None:
+        metadata, spec = obj["metadata"], obj["spec"]
+        self.name: str = metadata["name"]
+        self.uid: str = metadata.get("uid") or ""
+        self.level: str = spec["priorityLevelConfiguration"]["name"]
+        self.precedence: int = spec.get("matchingPrecedence") or 0
+        #: ByUser or ByNamespace; empty if all requests of the schema are one flow.
+        self.distinguisher: str = (spec.get("distinguisherMethod") or {}).get("type") or ""
+        self._rules: Sequence[Obj] = spec.get("rules") or ()
 
-    def matches(self, user: User, target: RequestTarget) -> bool:
-        return any(_rule(rule, user, target) for rule in self.rules)
-
-    def about(self, user: User) -> "FlowSchema | None":
-        """The schema with only the rules that name the user or one of its groups; None if there are none."""
-        rules = [rule for rule in self.rules if any(_subject(one, user) for one in rule.get("subjects") or ())]
-        return replace(self, rules=rules) if rules else None
+    def rules_about(self, user: User) -> list[Obj]:
+        """The rules that name the user or one of its groups."""
+        return [rule for rule in self._rules if any(_subject(one, user) for one in rule.get("subjects") or ())]
 
     def flow(self, user: User, target: RequestTarget) -> str:
         """The flow's name: requests of equal names share queues."""
@@ -198,21 +195,7 @@ class FlowSchema:
         return target.namespace if self.distinguisher == "ByNamespace" else ""
 
 
-def compiled(obj: Obj) -> FlowSchema:
-    spec = obj["spec"]
-    return FlowSchema(
-        obj["metadata"]["name"],
-        obj["metadata"].get("uid") or "",
-        spec["priorityLevelConfiguration"]["name"],
-        spec.get("matchingPrecedence") or 0,
-        (spec.get("distinguisherMethod") or {}).get("type") or "",
-        tuple(spec.get("rules") or ()),
-    )
-
-
-def _rule(rule: Mapping[str, Any], user: User, target: RequestTarget) -> bool:
-    if not any(_subject(subject, user) for subject in rule.get("subjects") or ()):
-        return False
+def matches(rule: Mapping[str, Any], target: RequestTarget) -> bool:
     if target.resource:
         return any(_resource_rule(one, target) for one in rule.get("resourceRules") or ())
     return any(_path_rule(one, target) for one in rule.get("nonResourceRules") or ())

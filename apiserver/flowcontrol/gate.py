@@ -159,12 +159,9 @@ class InFlight:
 
 def in_flight_metrics(in_flight: InFlight, monotonic: Callable[[], float]) -> Callable[[], Iterator[Family]]:
     def families() -> Iterator[Family]:
-        family = Family(
-            "apiserver_current_inflight_requests", "gauge", "The most requests at a time in the last second"
-        )
         reads, writes = in_flight.most(monotonic())
-        family.add('request_kind="readOnly"', reads)
-        family.add('request_kind="mutating"', writes)
-        yield family
+        samples = ('request_kind="readOnly"', reads), ('request_kind="mutating"', writes)
+        about = "The most requests at a time in the last second"
+        yield Family("apiserver_current_inflight_requests", "gauge", about, samples)
 
     return families

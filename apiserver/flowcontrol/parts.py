@@ -29,7 +29,7 @@ class FlowControl:
             return
         configuration = Configuration(objects, seats, clock.monotonic)
         self._keeper = Keeper(objects, configuration, clock)
-        publish(told(configuration))
+        publish(lambda: _families(configuration))
 
         def sizes(exchange: Exchange) -> int:
             """Estimates the size of a list, as if all objects were as long as the first."""
@@ -81,24 +81,14 @@ _NOW: dict[str, Callable[[Level], int]] = {
 }
 
 
-def told(configuration: Configuration) -> Callable[[], Iterator[Family]]:
-    def families() -> Iterator[Family]:
-        for name, of_seats in _LIMITS.items():
-            family = Family(_PREFIX + name, "gauge", "Seats by configuration")
-            for level, seats in list(configuration.seats.items()):
-                family.add(f'priority_level="{level}"', of_seats(seats))
-            yield family
-        for name, of_level in _NOW.items():
-            family = Family(_PREFIX + name, "gauge", "Seats and requests at present")
-            for name_of_level, level_now in list(configuration.levels.items()):
-                family.add(f'priority_level="{name_of_level}"', of_level(level_now))
-            yield family
-        yield from _counted(configuration)
+def _families(configuration: Configuration) -> Iterator[Family]:
+    for name, of_seats in _LIMITS.items():
+        samples = [(f'priority_level="{level}"', of_seats(one)) for level, one in list(configuration.seats.items())]
+        yield Family(_PREFIX + name, "gauge", "Seats by configuration", samples)
+    for name, of_level in _NOW.items():
+        samples = [(f'priority_level="{level}"', of_level(one)) for level, one in list(configuration.levels.items())]
+        yield Family(_PREFIX + name, "gauge", "Seats and requests at present", samples)
 
-    return families
-
-
-def _counted(configuration: Configuration) -> Iterator[Family]:
     dispatched = Family(f"{_PREFIX}dispatched_requests_total", "counter", "Requests let through")
     rejected = Family(f"{_PREFIX}rejected_requests_total", "counter", "Requests refused")
     waits = Family(f"{_PREFIX}request_wait_duration_seconds", "histogram", "Time in queues, of those that waited")

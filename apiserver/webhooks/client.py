@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import binascii
 import posixpath
 from collections import OrderedDict
 from collections.abc import Mapping
@@ -70,7 +69,7 @@ def hook_of(client_config: Obj) -> Hook:
     """Parses the `clientConfig` of webhook configurations and CustomResourceDefinitions. Raises WebhookError."""
     try:
         authority = base64.b64decode(client_config.get("caBundle") or "", validate=True)
-    except (binascii.Error, ValueError):
+    except ValueError:
         raise WebhookError("unable to load root certificates: the caBundle is not base64") from None
     service = client_config.get("service")
     if not service:

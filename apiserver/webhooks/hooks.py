@@ -28,24 +28,25 @@ EXEMPT_KINDS = POLICY_KINDS | {"ValidatingWebhookConfiguration", "MutatingWebhoo
 DEFAULT_SECONDS = 10
 
 
-@dataclass(frozen=True)
 class Webhook:
-    """One entry of a configuration, with its defaults filled in."""
+    """One entry of a configuration that has defaults and is valid."""
 
-    name: str
-    configuration: str
-    index: int
-    rules: tuple[Obj, ...]
-    namespaces: Selector
-    objects: Selector
-    client_config: Obj
-    conditions: tuple[Obj, ...] = ()
-    ignore_failures: bool = False
-    equivalent: bool = True
-    reinvoke: bool = False
-    side_effects: str = "None"
-    versions: tuple[str, ...] = ("v1",)
-    timeout: float = DEFAULT_SECONDS
+    def __init__(self, configuration: str, index: int, hook: Obj) -> None:
+        self.name: str = hook["name"]
+        self.configuration = configuration
+        #: Unique among all webhooks.
+        self.key = configuration, self.name, index
+        self.rules: tuple[Obj, ...] = tuple(hook.get("rules") or ())
+        self.namespaces = selector_of(hook.get("namespaceSelector"))
+        self.objects = selector_of(hook.get("objectSelector"))
+        self.client_config: Obj = hook["clientConfig"]
+        self.conditions: tuple[Obj, ...] = tuple(hook.get("matchConditions") or ())
+        self.ignore_failures = hook.get("failurePolicy") == "Ignore"
+        self.equivalent = hook.get("matchPolicy") != "Exact"
+        self.reinvoke = hook.get("reinvocationPolicy") == "IfNeeded"
+        self.side_effects: str = hook.get("sideEffects") or "Unknown"
+        self.versions: tuple[str, ...] = tuple(hook.get("admissionReviewVersions") or ())
+        self.timeout = float(hook.get("timeoutSeconds") or DEFAULT_SECONDS)
 
     @cached_property
     def compiled_conditions(self) -> "MatchConditions":
@@ -53,11 +54,6 @@ class Webhook:
         from kinds.admissionregistration.expressions.conditions import MatchConditions
 
         return MatchConditions(self.conditions)
-
-    @property
-    def key(self) -> tuple[str, str, int]:
-        """Unique among all webhooks."""
-        return self.configuration, self.name, self.index
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +104,8 @@ class Hooks:
         if new is None:
             self._configurations.pop(key, None)
         else:
-            self._configurations[key] = tuple(compiled(new))
+            name, hooks = new["metadata"]["name"], new.get("webhooks") or ()
+            self._configurations[key] = tuple(Webhook(name, index, hook) for index, hook in enumerate(hooks))
 
     def candidates(self, asked: Asked) -> tuple[Invocation, ...]:
         """The webhooks whose rules match, in calling order."""
@@ -149,27 +146,6 @@ def equivalents(asked: Asked, served: Iterable[ResourceInfo]) -> list[ResourceIn
         and (one.group, one.version) != (info.group, info.version)
         and (not asked.subresource or one.subresource(asked.subresource) is not None)
     ]
-
-
-def compiled(configuration: Obj) -> Iterable[Webhook]:
-    """The webhooks of a configuration that has defaults and is valid."""
-    for index, hook in enumerate(configuration.get("webhooks") or ()):
-        yield Webhook(
-            hook["name"],
-            configuration["metadata"]["name"],
-            index,
-            tuple(hook.get("rules") or ()),
-            selector_of(hook.get("namespaceSelector")),
-            selector_of(hook.get("objectSelector")),
-            hook["clientConfig"],
-            tuple(hook.get("matchConditions") or ()),
-            hook.get("failurePolicy") == "Ignore",
-            hook.get("matchPolicy") != "Exact",
-            hook.get("reinvocationPolicy") == "IfNeeded",
-            hook.get("sideEffects") or "Unknown",
-            tuple(hook.get("admissionReviewVersions") or ()),
-            float(hook.get("timeoutSeconds") or DEFAULT_SECONDS),
-        )
 
 
 def selector_of(given: Obj | None) -> Selector:

@@ -14,7 +14,7 @@ from apimachinery import Obj, errors
 from apimachinery.fields import FieldError, Path, invalid, quote
 from apiserver.admission.chain import CORE, Parts, Plugin, refuse
 from apiserver.admission.pod_security import baseline, restricted
-from apiserver.admission.pod_security.subject import Check, Subject, Violation
+from apiserver.admission.pod_security.subject import Subject, Violation
 from apiserver.ports import AdmissionRequest
 from component_base.tallies import Counter
 from kinds.resources import require
@@ -125,9 +125,8 @@ class PodSecurity(Plugin):
             what = f"namespace {quote(request.name)} is exempt from Pod Security, and the policy"
             request.warnings.append(f"{what} ({', '.join(named)}) will be ignored")
             return
-        if before is None:
-            return
-        request.warnings += self._pods_that_violate(namespace["metadata"]["name"], policy.enforce)
+        if before is not None:
+            request.warnings += self._pods_that_violate(namespace["metadata"]["name"], policy.enforce)
 
     def _pods_that_violate(self, namespace: str, standard: Standard) -> list[str]:
         pods = self._objects.list(require("v1", "pods"), namespace)
@@ -153,15 +152,9 @@ def violations(pod: Obj, standard: Standard) -> list[Violation]:
     """`pod` may be a template."""
     if standard.level == "privileged":
         return []
-    subject = Subject(pod.get("metadata") or {}, pod.get("spec") or {}, standard.minor)
-    return [found for check in checks(standard.level) if (found := check(subject)) is not None]
-
-
-def checks(level: str) -> tuple[Check, ...]:
-    if level == "baseline":
-        return baseline.CHECKS
-    kept = tuple(check for check in baseline.CHECKS if check not in restricted.REPLACED)
-    return (*kept, *restricted.CHECKS)
+    subject = Subject(pod, standard.minor)
+    checks = baseline.CHECKS if standard.level == "baseline" else restricted.CHECKS
+    return [found for check in checks if (found := check(subject)) is not None]
 
 
 def violated(pod: Obj, standard: Standard) -> str:

@@ -1,7 +1,7 @@
 """The restricted standard: what hardened pods look like. It replaces some checks of the baseline."""
 
 from apiserver.admission.pod_security import baseline
-from apiserver.admission.pod_security.subject import Subject, Violation, containers, context, listed, plural
+from apiserver.admission.pod_security.subject import Check, Subject, Violation, containers, context, listed, plural
 
 _VOLUMES = """\
 configMap csi downwardAPI emptyDir ephemeral image persistentVolumeClaim projected secret"""
@@ -82,4 +82,5 @@ def seccomp(pod: Subject) -> Violation | None:
 
 
 REPLACED = frozenset({baseline.capabilities, baseline.host_paths, baseline.proc_mount, baseline.seccomp})
-CHECKS = (privilege_escalation, capabilities, baseline.unmasked_proc, volumes, run_as_non_root, run_as_user, seccomp)
+_OWN = (privilege_escalation, capabilities, baseline.unmasked_proc, volumes, run_as_non_root, run_as_user, seccomp)
+CHECKS: tuple[Check, ...] = (*(check for check in baseline.CHECKS if check not in REPLACED), *_OWN)

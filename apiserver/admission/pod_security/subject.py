@@ -1,7 +1,6 @@
 """A pod as the checks see it, and wording that several checks share."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 from apimachinery.fields import quote
@@ -18,36 +17,19 @@ class Violation(NamedTuple):
 Faults = Callable[[Mapping[str, Any]], Collection[str]]
 
 
-@dataclass(frozen=True, slots=True)
 class Subject:
     """Metadata and spec of a pod or a template, and the minor version of the standard to apply."""
 
-    metadata: Mapping[str, Any]
-    spec: Mapping[str, Any]
-    minor: int
-
-    @property
-    def containers(self) -> list[Mapping[str, Any]]:
-        return [
-            one for key in ("initContainers", "containers", "ephemeralContainers") for one in self.spec.get(key) or ()
-        ]
-
-    @property
-    def security(self) -> Mapping[str, Any]:
-        return self.spec.get("securityContext") or {}
-
-    @property
-    def annotations(self) -> Mapping[str, str]:
-        return self.metadata.get("annotations") or {}
-
-    @property
-    def in_user_namespace(self) -> bool:
-        """Since 1.35 the standard allows root inside a user namespace, which has no rights outside of it."""
-        return self.minor >= 35 and self.spec.get("hostUsers") is False
-
-    @property
-    def on_windows(self) -> bool:
-        return self.minor >= 25 and (self.spec.get("os") or {}).get("name") == "windows"
+    def __init__(self, pod: Mapping[str, Any], minor: int) -> None:
+        self.minor = minor
+        self.spec: Mapping[str, Any] = pod.get("spec") or {}
+        self.annotations: Mapping[str, str] = (pod.get("metadata") or {}).get("annotations") or {}
+        self.security = context(self.spec)
+        fields = ("initContainers", "containers", "ephemeralContainers")
+        self.containers: list[Mapping[str, Any]] = [one for key in fields for one in self.spec.get(key) or ()]
+        #: Since 1.35 the standard allows root inside a user namespace, which has no rights outside of it.
+        self.in_user_namespace = minor >= 35 and self.spec.get("hostUsers") is False
+        self.on_windows = minor >= 25 and (self.spec.get("os") or {}).get("name") == "windows"
 
     def names(self, fault: Callable[[Mapping[str, Any]], object]) -> list[str]:
         """The names of the containers for which `fault` is true."""

@@ -1,6 +1,7 @@
 """MutatingAdmissionPolicies: their expressions return a JSON patch, or a configuration to apply."""
 
 from collections.abc import Iterator
+from functools import cached_property
 from typing import Any
 
 from apimachinery import Obj
@@ -32,22 +33,14 @@ class Failed(Exception):
 class MutatingPolicy(CompiledPolicy):
     """A policy with its mutations."""
 
-    def __init__(self, obj: Obj) -> None:
-        super().__init__(obj)
-        self.reinvoke = self.spec.get("reinvocationPolicy") == "IfNeeded"
-        self._expressions: Expressions | None = None
-        self._mutations: list[Compiled | None] = []
-
-    def _compile(self) -> Expressions:
-        if self._expressions is None:
-            found = Expressions(self.spec)
-            for mutation in self.spec["mutations"]:
-                kind = mutation["patchType"]
-                part = mutation.get("applyConfiguration" if kind == APPLY else "jsonPatch") or {}
-                text = part.get("expression") or ""
-                self._mutations += found.compile([text], _RESULTS[kind], patches=True)
-            self._expressions = found
-        return self._expressions
+    @cached_property
+    def _programs(self) -> tuple[Expressions, list[Compiled | None]]:
+        expressions, mutations = Expressions(self.spec), []
+        for mutation in self.spec["mutations"]:
+            kind = mutation["patchType"]
+            part = mutation.get("applyConfiguration" if kind == APPLY else "jsonPatch") or {}
+            mutations += expressions.compile([part.get("expression") or ""], _RESULTS[kind], patches=True)
+        return expressions, mutations
 
     def matches(self, known: Bindings) -> bool:
         """Whether the match conditions hold. Raises Failed; may raise `Undecided`, as `made` may."""
@@ -58,8 +51,8 @@ class MutatingPolicy(CompiledPolicy):
 
     def made(self, index: int, known: Bindings) -> Any:
         """The result of a mutation's expression. Raises Failed."""
-        expressions = self._compile()
-        expression, budget = self._mutations[index], Budget()
+        expressions, mutations = self._programs
+        expression, budget = mutations[index], Budget()
         try:
             return expression.run(expressions.bound(known.plus, budget), budget) if expression is not None else []
         except CelError as error:
@@ -75,14 +68,13 @@ def patched(obj: Obj, operations: list[Any]) -> Obj:
             if value is not None:
                 check_names(value, getattr(value, "name", ""))
             listed.append({name: to_json(one) for name, one in operation.items()})
-        result: Obj = json_patch.apply(obj, listed)
+        return json_patch.apply(obj, listed)
     except json_patch.TestFailed:
         return obj
     except json_patch.PatchError as error:
         raise Failed(f"JSON Patch: {error}") from error
     except CelError as error:
         raise Failed(str(error)) from error
-    return result
 
 
 def applied(obj: Obj, configuration: Any, info: ResourceInfo) -> Obj:
@@ -104,10 +96,9 @@ def applied(obj: Obj, configuration: Any, info: ResourceInfo) -> Obj:
         what = "may not mutate atomic arrays, maps or structs"
         raise Failed(f"error applying patch: invalid ApplyConfiguration: {what}: {whole}")
     try:
-        result: Obj = granular.merge(obj, decoded.obj, root)
+        return granular.merge(obj, decoded.obj, root)
     except granular.KeyMissing as error:
         raise Failed(f"error applying patch: {error}") from None
-    return result
 
 
 def _atomic(value: Any, field: Field, path: str) -> Iterator[str]:
@@ -167,7 +158,7 @@ async def _invoke(
     if encoded(request.obj) != before:
         turn.all_again()
         request.changed = True
-    if policy.reinvoke:
+    if policy.spec.get("reinvocationPolicy") == "IfNeeded":
         turn.called.add(key)
 
 

@@ -39,9 +39,9 @@ class ValidatingPolicies(_Policies):
 
     async def validate(self, request: AdmissionRequest) -> None:
         if self._store.candidates(request)[0]:
-            from apiserver.admission.policies.validating import Enforcement
+            from apiserver.admission.policies.validating import validate
 
-            await Enforcement(self._store, self._authorizer).validate(request)
+            await validate(self._store, self._authorizer, request)
 
 
 class MutatingPolicies(_Policies):

@@ -3,14 +3,14 @@
 Kept up to date from the watch cache. If no rule matches, a request costs one dictionary lookup.
 """
 
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
-from apimachinery.selectors import EVERYTHING, Selector, from_label_selector
+from apimachinery.selectors import from_label_selector
 from apiserver.admission.seen_objects import in_namespace, labels_of, selects
 from apiserver.catalog import Catalog
 from apiserver.ports import AdmissionRequest, Objects
@@ -34,26 +34,15 @@ if TYPE_CHECKING:
 _REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
 
 
-@dataclass(frozen=True, slots=True)
 class Constraints:
     """`matchConstraints` of a policy or `matchResources` of a binding."""
 
-    rules: tuple[Obj, ...] = ()
-    excluded: tuple[Obj, ...] = ()
-    namespaces: Selector = EVERYTHING
-    objects: Selector = EVERYTHING
-    equivalent: bool = True
-
-    @staticmethod
-    def of(given: Obj | None) -> "Constraints":
-        given = given or {}
-        return Constraints(
-            tuple(given.get("resourceRules") or ()),
-            tuple(given.get("excludeResourceRules") or ()),
-            selector_of(given.get("namespaceSelector")),
-            selector_of(given.get("objectSelector")),
-            given.get("matchPolicy") != "Exact",
-        )
+    def __init__(self, given: Obj) -> None:
+        self.rules: tuple[Obj, ...] = tuple(given.get("resourceRules") or ())
+        self.excluded: tuple[Obj, ...] = tuple(given.get("excludeResourceRules") or ())
+        self.namespaces = selector_of(given.get("namespaceSelector"))
+        self.objects = selector_of(given.get("objectSelector"))
+        self.equivalent = given.get("matchPolicy") != "Exact"
 
     def seen(self, request: AdmissionRequest, others: Sequence[ResourceInfo]) -> ResourceInfo | None:
         """The version of the resource in which the rules match; None if they do not. Ignores selectors."""
@@ -87,7 +76,7 @@ class CompiledPolicy:
         self.rank = rank(obj)
         self.name = self.rank[1]
         self.spec: Obj = obj["spec"]
-        self.constraints = Constraints.of(self.spec.get("matchConstraints"))
+        self.constraints = Constraints(self.spec.get("matchConstraints") or {})
         self.fails = self.spec.get("failurePolicy") != "Ignore"
         self.param_kind: Obj | None = self.spec.get("paramKind")
 
@@ -98,22 +87,14 @@ class CompiledPolicy:
         return MatchConditions(self.spec.get("matchConditions") or (), params=self.param_kind is not None)
 
 
-@dataclass(frozen=True, slots=True)
 class Binding:
     """Puts a policy into effect for some requests, with parameters."""
 
-    name: str
-    constraints: Constraints
-    param_ref: Obj | None
-    actions: tuple[str, ...]
-
-    @staticmethod
-    def of(obj: Obj) -> "Binding":
-        spec = obj["spec"]
-        actions = tuple(spec.get("validationActions") or ())
-        return Binding(
-            obj["metadata"]["name"], Constraints.of(spec.get("matchResources")), spec.get("paramRef"), actions
-        )
+    def __init__(self, name: str, spec: Obj) -> None:
+        self.name = name
+        self.constraints = Constraints(spec.get("matchResources") or {})
+        self.param_ref: Obj | None = spec.get("paramRef")
+        self.actions: tuple[str, ...] = tuple(spec.get("validationActions") or ())
 
 
 P = TypeVar("P", bound=CompiledPolicy)
@@ -167,7 +148,7 @@ class Store(Generic[P]):
             self._bindings.get((of_api, old["spec"]["policyName"]), {}).pop(name, None)
         if new is not None:
             of_api, name = rank(new)
-            self._bindings.setdefault((of_api, new["spec"]["policyName"]), {})[name] = Binding.of(new)
+            self._bindings.setdefault((of_api, new["spec"]["policyName"]), {})[name] = Binding(name, new["spec"])
 
     def candidates(self, request: AdmissionRequest) -> tuple[tuple[P, ...], tuple[ResourceInfo, ...]]:
         """The policies whose rules match, in the order of their ranks, and the other versions of the resource."""
@@ -188,10 +169,6 @@ class Store(Generic[P]):
             found = self._known[key] = tuple(one for one in bound if one.constraints.may_concern(asked, others)), others
         return found
 
-    def bindings(self, policy: P) -> list[Binding]:
-        bound: Mapping[str, Binding] = self._bindings.get(policy.rank, {})
-        return [bound[name] for name in sorted(bound)]
-
     async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Invocation[P]]:
         """What to evaluate for a request: the policies with their bindings, and with the parameters of these."""
         policies, others = self.candidates(request)
@@ -209,7 +186,7 @@ class Store(Generic[P]):
                 why = f"failed to configure policy: failed to find resource referenced by paramKind: '{group_kind}'"
                 yield Invocation(policy, None, seen, problem=why)
                 continue
-            for binding in self.bindings(policy):
+            for _, binding in sorted(self._bindings.get(policy.rank, {}).items()):
                 if await self._matching(binding.constraints, request, others) is None:
                     continue
                 try:

@@ -142,35 +142,29 @@ class _Programs:
         self.annotations = compile_all(values, (types.STRING, types.NULL), authorizer=False)
 
 
-class Enforcement:
+async def validate(store: Store[ValidatingPolicy], authorizer: Authorizer, request: AdmissionRequest) -> None:
     """What the plugin does for requests that a policy may concern."""
-
-    def __init__(self, store: Store[ValidatingPolicy], authorizer: Authorizer) -> None:
-        self._store = store
-        self._authorizer = authorizer
-
-    async def validate(self, request: AdmissionRequest) -> None:
-        denials: list[tuple[Invocation[ValidatingPolicy], PolicyDecision]] = []
-        annotations: dict[str, list[str]] = {}
-        audited: list[Obj] = []
-        answers = Answers(self._authorizer)
-        async for invocation in self._store.invocations(request):
-            if invocation.problem:
-                if invocation.policy.fails:
-                    denials.append((invocation, PolicyDecision(invocation.problem)))
-                continue
-            known = await bindings_of(invocation, request, answers, self._store.objects)
-            verdict = await settled(partial(invocation.policy.judge, known), answers)
-            denials += _act(invocation, verdict, request, audited)
-            for key, value in verdict.annotations.items():
-                values = annotations.setdefault(f"{invocation.policy.name}/{key}", [])
-                if value not in values:
-                    values.append(value)
-        request.annotations.update({key: ", ".join(values) for key, values in annotations.items()})
-        if audited:
-            request.annotations[FAILURES] = orjson.dumps(audited[:MOST_FAILURES]).decode()
-        if denials:
-            raise _denial(request, *denials[0])
+    denials: list[tuple[Invocation[ValidatingPolicy], PolicyDecision]] = []
+    annotations: dict[str, list[str]] = {}
+    audited: list[Obj] = []
+    answers = Answers(authorizer)
+    async for invocation in store.invocations(request):
+        if invocation.problem:
+            if invocation.policy.fails:
+                denials.append((invocation, PolicyDecision(invocation.problem)))
+            continue
+        known = await bindings_of(invocation, request, answers, store.objects)
+        verdict = await settled(partial(invocation.policy.judge, known), answers)
+        denials += _act(invocation, verdict, request, audited)
+        for key, value in verdict.annotations.items():
+            values = annotations.setdefault(f"{invocation.policy.name}/{key}", [])
+            if value not in values:
+                values.append(value)
+    request.annotations.update({key: ", ".join(values) for key, values in annotations.items()})
+    if audited:
+        request.annotations[FAILURES] = orjson.dumps(audited[:MOST_FAILURES]).decode()
+    if denials:
+        raise _denial(request, *denials[0])
 
 
 def _act(

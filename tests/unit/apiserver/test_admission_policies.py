@@ -19,8 +19,8 @@ from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from apiserver.admission.chain import Chain
 from apiserver.admission.pod_security.plugin import PREFIX, PodSecurityLevels, Standard, policy_of
-from apiserver.admission.policies.store import Binding, Constraints
-from apiserver.admission.policies.validating import FAILURES, Enforcement, PolicyDecision, PolicyResult
+from apiserver.admission.policies.store import Binding
+from apiserver.admission.policies.validating import FAILURES, PolicyDecision, PolicyResult, validate
 from apiserver.ports import AdmissionRequest, Operation, User
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
@@ -520,13 +520,12 @@ async def test_the_audit_log_gets_all_that_policies_complain_of() -> None:
 
         async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Any]:
             for name in [str(number) for number in range(30)]:
-                binding = Binding(name, Constraints(), None, ("Audit",))
+                binding = Binding(name, {"validationActions": ["Audit"]})
                 yield SimpleNamespace(problem="", policy=policy, binding=binding, seen=request.info)
 
     asked, unused = request("pods", pod()), SimpleNamespace()
     asked.namespace = ""
-    enforcement: Any = Enforcement(*(Policies(), unused))  # type: ignore[arg-type]
-    await enforcement.validate(asked)
+    await validate(Policies(), unused, asked)  # type: ignore[arg-type]
     found = orjson.loads(asked.annotations[FAILURES])
     assert len(found) == 50
     assert [(one["binding"], one["expressionIndex"]) for one in found[:3]] == [("0", 0), ("0", 2), ("1", 0)]

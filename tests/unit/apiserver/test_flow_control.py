@@ -13,7 +13,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from apiserver.flowcontrol import allocation
-from apiserver.flowcontrol.configuration import Configuration, compiled
+from apiserver.flowcontrol.configuration import Configuration, FlowSchema, matches
 from apiserver.flowcontrol.gate import Busy, Gate, InFlight
 from apiserver.flowcontrol.keeping import with_condition
 from apiserver.flowcontrol.queues import CONCURRENCY_LIMIT, QUEUE_FULL, Level, QueuesFull, Shape, Ticket, hand_of
@@ -26,7 +26,7 @@ from tests.unit.apiserver.memory_objects import MemoryObjects
 
 SHAPE = Shape(queues=8, hand=2, length=4)
 LEVELS = tuple(built_in("PriorityLevelConfiguration").values())
-SCHEMAS = sorted(map(compiled, built_in("FlowSchema").values()), key=lambda one: (one.precedence, one.name))
+SCHEMAS = sorted(map(FlowSchema, built_in("FlowSchema").values()), key=lambda one: (one.precedence, one.name))
 AUTHENTICATED = ("system:authenticated",)
 
 
@@ -59,7 +59,8 @@ def asked(
     ],
 )
 def test_the_first_schema_that_matches_decides(request_: tuple[User, RequestTarget], name: str) -> None:
-    assert next(one.name for one in SCHEMAS if one.matches(*request_)) == name
+    user, target = request_
+    assert next(one for one in SCHEMAS for rule in one.rules_about(user) if matches(rule, target)).name == name
 
 
 def test_scopes_of_rules() -> None:
@@ -70,13 +71,14 @@ def test_scopes_of_rules() -> None:
         ],
     }
     spec = {"priorityLevelConfiguration": {"name": "l"}, "matchingPrecedence": 1, "rules": [rule]}
-    schema = compiled({"metadata": {"name": "s"}, "spec": spec})
+    schema = FlowSchema({"metadata": {"name": "s"}, "spec": spec})
     user, target = asked(User("u"), "get", "", "", "pods", "", "a")
-    assert schema.matches(user, target)
-    assert not schema.matches(user, replace(target, namespace="b"))
-    assert not schema.matches(user, replace(target, namespace=""))
-    assert not schema.matches(user, replace(target, subresource="log"))
-    assert not schema.matches(user, replace(target, group="apps"))
+    assert schema.rules_about(user) == [rule]
+    assert matches(rule, target)
+    assert not matches(rule, replace(target, namespace="b"))
+    assert not matches(rule, replace(target, namespace=""))
+    assert not matches(rule, replace(target, subresource="log"))
+    assert not matches(rule, replace(target, group="apps"))
 
 
 def test_hands_are_dealt_without_repetition_and_always_alike() -> None:
@@ -207,7 +209,7 @@ def test_seats_are_never_exceeded_and_nobody_waits_beside_a_free_one(data: st.Da
 
 
 def test_seats_by_configuration_are_upstreams() -> None:
-    levels = [allocation.settings_of(obj) for obj in LEVELS]
+    levels = [allocation.LevelSettings(obj) for obj in LEVELS]
     seats = allocation.nominal(600, levels)
     assert {name: one.nominal for name, one in seats.items()} == {
         "exempt": 0,
@@ -233,7 +235,7 @@ def test_seats_by_configuration_are_upstreams() -> None:
 
 
 def test_idle_levels_lend_to_busy_ones() -> None:
-    levels = [allocation.settings_of(obj) for obj in LEVELS]
+    levels = [allocation.LevelSettings(obj) for obj in LEVELS]
     seats = allocation.nominal(600, levels)
     wishes = {one.name: allocation.SeatDemand() for one in levels}
     idle = allocation.current(600, levels, seats, wishes)

@@ -1,6 +1,5 @@
 """What the audit log says of mutating webhooks."""
 
-from apimachinery.selectors import EVERYTHING
 from apiserver.admission.webhook_records import note_mutation
 from apiserver.ports import ANONYMOUS, AdmissionRequest, Operation
 from apiserver.webhooks.hooks import Webhook
@@ -9,7 +8,7 @@ from kinds.resources import require
 
 def test_the_audit_log_has_the_patch_as_upstream_writes_it() -> None:
     request = AdmissionRequest(Operation.CREATE, require("v1", "pods"), "", "n", "p", {}, None, ANONYMOUS)
-    hook = Webhook("labels.example.org", "labels", 0, (), EVERYTHING, EVERYTHING, {})
+    hook = Webhook("labels", 0, {"name": "labels.example.org", "clientConfig": {}})
     note_mutation(request, 2, hook, b'[{"op": "remove", "path": "/metadata/labels"}]', changed=True)
     named = '{"configuration":"labels","webhook":"labels.example.org",'
     assert request.annotations == {

@@ -14,7 +14,7 @@ from apiserver.catalog import Catalog
 from apiserver.ports import AdmissionRequest, Operation, User
 from apiserver.webhooks import review
 from apiserver.webhooks.callers import Callers
-from apiserver.webhooks.hooks import Asked, Hooks, Invocation, compiled, matches
+from apiserver.webhooks.hooks import Asked, Hooks, Invocation, Webhook, matches
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
 
@@ -116,11 +116,7 @@ def test_whose_credentials_a_webhook_gets(tmp_path: Path) -> None:
 
 
 def question(version: str = "v1") -> review.Review:
-    configuration = {
-        "metadata": {"name": "c"},
-        "webhooks": [{"name": "w", "clientConfig": {}, "admissionReviewVersions": ["v9", version]}],
-    }
-    (hook,) = compiled(configuration)
+    hook = Webhook("c", 0, {"name": "w", "clientConfig": {}, "admissionReviewVersions": ["v9", version]})
     pods = info("pods")
     user = User("u", ("g",), extra={"k": ("v",)})
     request = AdmissionRequest(Operation.DELETE, pods, "", "ns", "p", None, {"a": 1}, user)

@@ -55,7 +55,7 @@ async def run(values: Values, objects: Objects, are_there: bool = False) -> None
             [
                 *(reconcile(objects, obj) for obj in _roles()),
                 *(objects.ensure(flow_control(plural), obj) for plural, obj in wanted_objects()),
-                *(ensure_priority_class(objects, priority_class(*entry)) for entry in PRIORITY_CLASSES),
+                *(ensure_priority_class(objects, *entry) for entry in PRIORITY_CLASSES),
             ]
         )
     await _publish_trust(values, objects)
@@ -107,12 +107,12 @@ async def _bounded(work: Iterable[Awaitable[None]]) -> None:
             group.create_task(one(item))
 
 
-async def ensure_priority_class(objects: Objects, wanted: Obj) -> None:
+async def ensure_priority_class(objects: Objects, name: str, value: int, description: str) -> None:
     """Replaces a class of this name whose value differs: the values of system classes are fixed."""
     info = require("scheduling.k8s.io/v1", "priorityclasses")
-    name = wanted["metadata"]["name"]
+    wanted = {"metadata": {"name": name}, "value": value, "description": description}
     present = objects.get(info, "", name)
-    if present is not None and present["value"] != wanted["value"]:
+    if present is not None and present["value"] != value:
         await objects.delete(info, "", name)
         await objects.create(info, wanted)
         return
@@ -147,16 +147,6 @@ def trust_data(values: Values) -> dict[str, str]:
 
 def namespace(name: str) -> Obj:
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
-
-
-def priority_class(name: str, value: int, description: str) -> Obj:
-    return {
-        "apiVersion": "scheduling.k8s.io/v1",
-        "kind": "PriorityClass",
-        "metadata": {"name": name},
-        "value": value,
-        "description": description,
-    }
 
 
 async def reconcile(objects: Objects, wanted: Obj) -> None:

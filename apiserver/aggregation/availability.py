@@ -6,8 +6,7 @@ Several apiservers may do this at the same time.
 
 import asyncio
 import logging
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -19,7 +18,7 @@ from apiserver.ports import Objects, User
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.webhooks.services import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
-from component_base.metrics_text import Family, labelled, publish
+from component_base.tallies import Counter, Gauge
 
 log = logging.getLogger(__name__)
 
@@ -82,10 +81,9 @@ class Availability:
         self._seen: dict[str, _Seen] = {}
         #: Each server has a task of its own while it is checked, since it may hang.
         self._checking: set[str] = set()
-        self._unavailable: dict[str, bool] = {}
-        #: How often each APIService became unavailable, by reason.
-        self._turns: Counter[tuple[str, str]] = Counter()
-        publish(self._families)
+        metric = "aggregator_unavailable_apiservice"
+        self._unavailable = Gauge(metric, "Whether the server of an APIService is unavailable", ("name",))
+        self._turns = Counter(f"{metric}_total", "How often it became so, and why", ("name", "reason"))
 
     async def run(self) -> None:
         """Checks servers for ever; run it as a background task."""
@@ -95,7 +93,7 @@ class Availability:
                 backends = self._backends.all()
                 for name in self._seen.keys() - {one.name for one in backends}:
                     del self._seen[name]
-                    self._unavailable.pop(name, None)
+                    self._unavailable.counts.pop((name,), None)
                 for one in backends:
                     if one.name not in self._checking and self._is_due(one):
                         self._checking.add(one.name)
@@ -162,9 +160,9 @@ class Availability:
 
     async def _write(self, name: str, condition: Obj) -> None:
         is_unavailable = condition["status"] != "True"
-        if is_unavailable and not self._unavailable.get(name):
-            self._turns[name, condition["reason"]] += 1
-        self._unavailable[name] = is_unavailable
+        if is_unavailable and not self._unavailable.counts.get((name,)):
+            self._turns.add(name, condition["reason"])
+        self._unavailable.set(int(is_unavailable), name)
         try:
             await self._objects.update_raw(
                 APISERVICES, "", name, lambda obj: with_changed_condition(obj, condition, self._clock.now())
@@ -172,12 +170,3 @@ class Availability:
         except StatusError as error:
             if error.code != 404:
                 log.warning("the availability of the APIService %s cannot be written: %s", name, error)
-
-    def _families(self) -> Iterator[Family]:
-        now = Family("aggregator_unavailable_apiservice", "gauge", "Whether the server of an APIService is unavailable")
-        for name, is_unavailable in list(self._unavailable.items()):
-            now.add(labelled(("name",), (name,)), int(is_unavailable))
-        turns = Family("aggregator_unavailable_apiservice_total", "counter", "How often it became so, and why")
-        for values, count in list(self._turns.items()):
-            turns.add(labelled(("name", "reason"), values), count)
-        yield from (now, turns)

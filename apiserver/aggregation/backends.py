@@ -113,14 +113,9 @@ class Backends:
             version_priority[group, version] = spec.get("versionPriority") or 0
         for group, found in versions.items():
             found.sort(key=lambda one, group=group: (-version_priority.get((group, one), 0), version_rank(one)))  # type: ignore[misc]
-        if not rank:
-            return list(versions.items())
-        rank[GROUP] = max(rank.values())  # no APIService has the group of the APIServices itself, which comes first
-        place = {group: index for index, group in enumerate(versions)}
-        return sorted(
-            versions.items(),
-            key=lambda one: (-rank.get(one[0], 0), one[0] if one[0] not in place else "", place[one[0]]),
-        )
+        # No APIService has the group of the APIServices itself, which comes first.
+        rank[GROUP] = max(rank.values(), default=0)
+        return sorted(versions.items(), key=lambda one: -rank.get(one[0], 0))
 
     def _place_changed(self, old: Obj | None, new: Obj | None) -> None:
         """Hears of Services and EndpointSlices. New pods of a server may have new schemas."""

@@ -193,7 +193,6 @@ class Webhook:
             VERSION.encode(),
             b",".join(batch),
         )
-        pause = self._first_pause
         for attempt in range(TRIES):
             try:
                 response = await self._server.post(body)
@@ -203,8 +202,7 @@ class Webhook:
             except WebhookError as error:
                 problem = str(error)
             if attempt + 1 < TRIES:
-                await self._clock.sleep(pause)
-                pause *= PAUSE_FACTOR
+                await self._clock.sleep(self._first_pause * PAUSE_FACTOR**attempt)
         ERRORS.add(self.name, by=len(batch))
         log.error("audit webhook: %d events are lost: %s", len(batch), problem)
 

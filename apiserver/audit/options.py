@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any
 
 from apiserver.audit import policy
 from apiserver.audit.backends import Batches, BatchOptions, LogBackend, Truncation, Webhook
@@ -62,14 +63,10 @@ def _log(values: Values, clock: Clock) -> LogBackend | Batches:
 
 
 def _batching(values: Values, name: str) -> tuple[Truncation | None, BatchOptions]:
-    def of(option: str) -> float:
+    def of(option: str) -> Any:
         return values[f"audit-{name}-{option}"]
 
-    truncation = None
-    if values[f"audit-{name}-truncate-enabled"]:
-        truncation = Truncation(int(of("truncate-max-event-size")), int(of("truncate-max-batch-size")))
-    rate, burst = 0.0, 0
-    if values[f"audit-{name}-batch-throttle-enable"]:
-        rate, burst = of("batch-throttle-qps"), int(of("batch-throttle-burst"))
-    sizes = int(of("batch-buffer-size")), int(of("batch-max-size"))
-    return truncation, BatchOptions(*sizes, of("batch-max-wait"), rate, burst)
+    truncation = Truncation(of("truncate-max-event-size"), of("truncate-max-batch-size"))
+    pace = (of("batch-throttle-qps"), of("batch-throttle-burst")) if of("batch-throttle-enable") else ()
+    options = BatchOptions(of("batch-buffer-size"), of("batch-max-size"), of("batch-max-wait"), *pace)
+    return truncation if of("truncate-enabled") else None, options

@@ -105,9 +105,7 @@ def token_members(
 
 def audiences(values: Values) -> tuple[str, ...]:
     """The audiences of which a token must name one to be valid here."""
-    if values["api-audiences"]:
-        return tuple(values["api-audiences"])
-    return tuple(values["service-account-issuer"][:1])
+    return tuple(values["api-audiences"] or values["service-account-issuer"][:1])
 
 
 def header_names(values: Values) -> HeaderNames:

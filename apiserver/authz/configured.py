@@ -44,7 +44,7 @@ class ConfiguredAuthorizers:
         unused, self._replaced, self._target.members = self._replaced, self._target.members, members
         for one in unused:
             if isinstance(one, WebhookAuthorizer):
-                await one.close()
+                await one.client.close()
 
 
 def _webhook(chosen: Webhook, clock: Clock) -> WebhookAuthorizer:

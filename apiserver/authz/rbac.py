@@ -128,13 +128,6 @@ class RbacDecision:
     named: Mapping[str, str]
     problems: str
 
-    def answer(self, name: str) -> tuple[AccessDecision, str]:
-        if self.reason:
-            return AccessDecision.ALLOW, self.reason
-        if name in self.named:
-            return AccessDecision.ALLOW, self.named[name]
-        return AccessDecision.NO_OPINION, self.problems
-
 
 class RbacAuthorizer:
     """Allows a request if a rule does. It never denies, so that the next authorizer is asked.
@@ -164,7 +157,9 @@ class RbacAuthorizer:
         decision = self._decisions.get(key)
         if decision is None:
             decision = self._decisions[key] = self._decide(attributes)
-        return decision.answer(attributes.name)
+        if reason := decision.reason or decision.named.get(attributes.name):
+            return AccessDecision.ALLOW, reason
+        return AccessDecision.NO_OPINION, decision.problems
 
     def _decide(self, attributes: Attributes) -> RbacDecision:
         problems: list[str] = []

@@ -73,20 +73,13 @@ class WebhookAuthorizer:
             return AccessDecision.DENY, status.reason
         return (AccessDecision.ALLOW if status.allowed else AccessDecision.NO_OPINION), status.reason
 
-    async def close(self) -> None:
-        await self.client.close()
-
 
 def spec_of(attributes: Attributes) -> Obj:
     """The `spec` of a SubjectAccessReview in version v1."""
     user = attributes.user
-    spec: Obj = {"user": user.name}
-    if user.groups:
-        spec["groups"] = list(user.groups)
-    if user.uid:
-        spec["uid"] = user.uid
-    if user.extra:
-        spec["extra"] = {key: list(values) for key, values in user.extra.items()}
+    extra = {key: list(values) for key, values in user.extra.items()}
+    more = {"groups": list(user.groups), "uid": user.uid, "extra": extra}
+    spec = {"user": user.name, **{key: value for key, value in more.items() if value}}
     if attributes.is_path:
         return {**spec, "nonResourceAttributes": {"path": attributes.path, "verb": attributes.verb}}
     about = {
@@ -112,8 +105,7 @@ def _fields(text: str) -> list[Obj]:
         parsed = selectors.parse_fields(text).requirements
     except ValueError:
         return []
-    signs = {"=": "In", "!=": "NotIn"}
-    return [{"key": one.field, "operator": signs[one.operator], "values": [one.value]} for one in parsed]
+    return [{"key": one.field, "operator": _OPERATORS[one.operator], "values": [one.value]} for one in parsed]
 
 
 def _labels(text: str) -> list[Obj]:

@@ -18,10 +18,6 @@ TIMEOUT_SECONDS = 30.0
 _KNOWN = ("v1", "v1beta1")
 
 
-class ConversionFailed(Exception):
-    """The webhook's answer cannot be used; the text is upstream's."""
-
-
 class Converter:
     def __init__(self, client: WebhookClient) -> None:
         self._client = client
@@ -34,7 +30,7 @@ class Converter:
         what = f"conversion webhook for {asked[0]['apiVersion']}, Kind={asked[0]['kind']}"
         try:
             converted = iter(await self._ask(conversion, target, asked, what))
-        except (WebhookError, ConversionFailed) as error:
+        except WebhookError as error:
             raise errors.internal(str(error)) from error
         return [one if one["apiVersion"] == target.api_version else next(converted) for one in objs]
 
@@ -42,7 +38,7 @@ class Converter:
         webhook = conversion["webhook"]
         spoken = [one for one in webhook.get("conversionReviewVersions") or () if one in _KNOWN]
         if not spoken:
-            raise ConversionFailed("no supported conversion review versions")
+            raise WebhookError("no supported conversion review versions")
         uid = str(uuid.uuid4())
         api_version = f"apiextensions.k8s.io/{spoken[0]}"
         body = {
@@ -53,10 +49,10 @@ class Converter:
         try:
             answer = await self._client.call(hook_of(webhook["clientConfig"]), body, TIMEOUT_SECONDS)
             made = _objects(answer, api_version, uid)
-        except (WebhookError, ConversionFailed) as error:
-            raise ConversionFailed(f"{what} failed: {error}") from error
+        except WebhookError as error:
+            raise WebhookError(f"{what} failed: {error}") from error
         if len(made) != len(objs):
-            raise ConversionFailed(f"{what} returned {len(made)} objects, expected {len(objs)}")
+            raise WebhookError(f"{what} returned {len(made)} objects, expected {len(objs)}")
         return [
             _checked(one, was, target, what, f" object at index {index}" if len(objs) > 1 else " object")
             for index, (one, was) in enumerate(zip(made, objs, strict=True))
@@ -67,14 +63,14 @@ def _objects(answer: Obj, api_version: str, uid: str) -> list[Any]:
     response, is_strict = answer.get("response"), api_version.endswith("/v1")
     if is_strict and (answer.get("kind"), answer.get("apiVersion")) != ("ConversionReview", api_version):
         got = f"{answer.get('apiVersion', '')}, Kind={answer.get('kind', '')}"
-        raise ConversionFailed(f"expected webhook response of {api_version}, Kind=ConversionReview, got {got}")
+        raise WebhookError(f"expected webhook response of {api_version}, Kind=ConversionReview, got {got}")
     if not isinstance(response, dict):
-        raise ConversionFailed("no response provided")
+        raise WebhookError("no response provided")
     if is_strict and response.get("uid") != uid:
-        raise ConversionFailed(f"expected response.uid={quote(uid)}, got {quote(str(response.get('uid', '')))}")
+        raise WebhookError(f"expected response.uid={quote(uid)}, got {quote(str(response.get('uid', '')))}")
     result = response.get("result") or {}
     if result.get("status") != "Success":
-        raise ConversionFailed(
+        raise WebhookError(
             result.get("message") or f"response.result.status was '{result.get('status', '')}', not 'Success'"
         )
     return response.get("convertedObjects") or []
@@ -84,24 +80,24 @@ def _checked(made: Any, was: Obj, target: "CustomVersion", what: str, which: str
     """The converted object with the original's metadata: a webhook may change only labels and annotations."""
     head = f"{what} returned invalid{' converted' if 'index' in which else ''}{which}"
     if not isinstance(made, dict):
-        raise ConversionFailed(f"{head}: invalid type")
+        raise WebhookError(f"{head}: invalid type")
     if made.get("apiVersion") != target.api_version:
         got = made.get("apiVersion", "")
-        raise ConversionFailed(f"{head}: invalid groupVersion (expected {target.api_version}, received {got})")
+        raise WebhookError(f"{head}: invalid groupVersion (expected {target.api_version}, received {got})")
     if made.get("kind") != was["kind"]:
-        raise ConversionFailed(f"{head}: invalid kind (expected {was['kind']}, received {made.get('kind', '')})")
+        raise WebhookError(f"{head}: invalid kind (expected {was['kind']}, received {made.get('kind', '')})")
     metadata = made.get("metadata")
     if not isinstance(metadata, dict):
-        raise ConversionFailed(f"{head}: missing metadata in converted object")
+        raise WebhookError(f"{head}: missing metadata in converted object")
     for name, word in (("name", "name"), ("namespace", "namespace"), ("uid", "UID")):
         expected, got = was["metadata"].get(name) or "", metadata.get(name) or ""
         if expected != got:
-            raise ConversionFailed(f"{head}: must have the same {word}: {expected} != {got}")
+            raise WebhookError(f"{head}: must have the same {word}: {expected} != {got}")
     restored = {**made, "metadata": _metadata(metadata, was["metadata"], head)}
     try:
         return target.prune(restored, Findings())
     except DecodeError as error:
-        raise ConversionFailed(f"{head}: {error}") from error
+        raise WebhookError(f"{head}: {error}") from error
 
 
 def _metadata(made: Obj, was: Obj, head: str) -> Obj:
@@ -112,13 +108,13 @@ def _metadata(made: Obj, was: Obj, head: str) -> Obj:
             result.pop(name, None)
             continue
         if not isinstance(given, dict):
-            raise ConversionFailed(f"{head}: invalid metadata.{name} in converted object")
+            raise WebhookError(f"{head}: invalid metadata.{name} in converted object")
         for key, value in given.items():
             if not isinstance(value, str):
-                raise ConversionFailed(f"{head}: metadata.{name}[{key}] must be a string in converted object")
+                raise WebhookError(f"{head}: metadata.{name}[{key}] must be a string in converted object")
         if given != (was.get(name) or {}):
             judge = rules.labels if name == "labels" else rules.valid_annotations
             if found := [*judge(given, Path("metadata", name))]:
-                raise ConversionFailed(f"{head}: {aggregate(found)}")
+                raise WebhookError(f"{head}: {aggregate(found)}")
         result[name] = given
     return result

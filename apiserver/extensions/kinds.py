@@ -160,6 +160,7 @@ class Definition:
         # It changes whenever a part of the definition changes that matters for serving.
         names = orjson.dumps(self.names, option=orjson.OPT_SORT_KEYS).decode()
         self.signature = f"{metadata.get('uid')} {metadata.get('generation')} {names}"
+        self.by_webhook = self.conversion.get("strategy") == "Webhook" and len(spec["versions"]) > 1
         self.storage = next(one["name"] for one in spec["versions"] if one.get("storage"))
         self.served = [one["name"] for one in spec["versions"] if one.get("served")]
         self.versions: Mapping[str, CustomVersion] = {one["name"]: self._version(spec, one) for one in spec["versions"]}
@@ -168,10 +169,6 @@ class Definition:
             one.versions, one.resources = self.versions, every
         self.selectable = tuple(dict.fromkeys(path for one in self.versions.values() for path in one.selectable))
         self.resources = {one.version: one for one in every if one.version in (*self.served, self.storage)}
-
-    @property
-    def by_webhook(self) -> bool:
-        return self.conversion.get("strategy") == "Webhook" and len(self.versions) > 1
 
     def _version(self, spec: Obj, version: Obj) -> CustomVersion:
         from kinds.custom.version import CustomVersion

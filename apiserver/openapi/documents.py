@@ -75,7 +75,7 @@ def _of_resources(resources: Iterable[ResourceInfo], definitions: dict[str, Obj]
         definitions |= custom.definitions(info, dialect)
     names: Names = schemas.by_kind(definitions)
     for info in listed:
-        yield from operations.of(info, names)
+        yield from operations.Resource(info, names).operations()
 
 
 def _by_path(found: Iterable[Operation]) -> Iterable[tuple[str, list[Operation]]]:

@@ -79,12 +79,9 @@ def place_of(group: str, version: str = "") -> tuple[str, str]:
     return joined(group, True) + joined(version, True), tag
 
 
-def of(info: ResourceInfo, names: Names) -> Iterator[Operation]:
-    """All operations of a resource."""
-    return _Resource(info, names).operations()
+class Resource:
+    """Describes all operations of a resource."""
 
-
-class _Resource:
     def __init__(self, info: ResourceInfo, names: Names) -> None:
         self._info = info
         self._names = names

@@ -24,7 +24,7 @@ def paths(items: Obj) -> bytes:
 
 def definitions(schemas: Obj) -> bytes:
     """Encodes entries of the document's definitions."""
-    return b"".join(_block(1, _named_schema(name, schema)) for name, schema in schemas.items())
+    return b"".join(_block(1, _text(1, name) + _block(2, _schema(schema))) for name, schema in schemas.items())
 
 
 def frame(info: Obj, paths_size: int, definitions_size: int, parameters: Obj) -> tuple[bytes, bytes, bytes]:
@@ -62,10 +62,6 @@ def _extensions(number: int, holder: Obj) -> bytes:
     )
 
 
-def _named_schema(name: str, schema: Obj) -> bytes:
-    return _text(1, name) + _block(2, _schema(schema))
-
-
 def _schema(schema: Obj) -> bytes:
     parts = [
         _text(1, schema.get("$ref", "")),
@@ -83,8 +79,7 @@ def _schema(schema: Obj) -> bytes:
     if "items" in schema:
         parts.append(_block(23, _block(1, _schema(schema["items"]))))
     if "properties" in schema:
-        named = b"".join(_block(1, _named_schema(name, one)) for name, one in schema["properties"].items())
-        parts.append(_block(25, named))
+        parts.append(_block(25, definitions(schema["properties"])))
     parts.append(_extensions(31, schema))
     return b"".join(parts)
 

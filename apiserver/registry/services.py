@@ -115,10 +115,8 @@ def ports_of(service: Obj) -> list[int]:
     spec = service.get("spec") or {}
     if not has_node_ports(spec):
         return []
-    found = [port["nodePort"] for port in spec.get("ports") or () if port.get("nodePort")]
-    if spec.get("healthCheckNodePort"):
-        found.append(spec["healthCheckNodePort"])
-    return found
+    named = [port.get("nodePort") for port in spec.get("ports") or ()]
+    return [port for port in (*named, spec.get("healthCheckNodePort")) if port]
 
 
 NONE = "None"

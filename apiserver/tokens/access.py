@@ -1,6 +1,6 @@
 """The four access reviews: whether a user has a right. They ask the same authorizer as requests do."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from apimachinery import Obj, errors, selectors, timestamps
@@ -21,7 +21,7 @@ async def access(authorizer: ModeAuthorizer, kind: str, call: Call, body: Obj) -
     namespace of the request.
     """
     spec, metadata = body.get("spec") or {}, dict(body.get("metadata") or {})
-    found = check_spec(spec)
+    found = [*check_spec(spec)]
     if kind != OWN and not spec.get("user") and not spec.get("groups"):
         found.append(invalid(SPEC.child("user"), "", "at least one of user or group must be specified"))
     if kind == LOCAL:
@@ -37,19 +37,17 @@ async def access(authorizer: ModeAuthorizer, kind: str, call: Call, body: Obj) -
     return await answer(authorizer, kind, body, question(user, spec))
 
 
-def _check_local(spec: Mapping[str, Any], metadata: Obj, namespace: str) -> list[FieldError]:
-    found = []
+def _check_local(spec: Mapping[str, Any], metadata: Obj, namespace: str) -> Iterator[FieldError]:
     named = metadata.pop("namespace", "") or namespace
     if _filled(metadata):
-        found.append(invalid(Path("metadata"), metadata, "must be empty except for namespace"))
+        yield invalid(Path("metadata"), metadata, "must be empty except for namespace")
     resource = spec.get("resourceAttributes")
     if resource is not None and (resource.get("namespace") or "") != named:
         path = Path("spec.resourceAttributes.namespace")
-        found.append(invalid(path, resource.get("namespace") or "", "must match metadata.namespace"))
+        yield invalid(path, resource.get("namespace") or "", "must match metadata.namespace")
     if spec.get("nonResourceAttributes") is not None:
         path = Path("spec.nonResourceAttributes")
-        found.append(invalid(path, spec["nonResourceAttributes"], "disallowed on this kind of request"))
-    return found
+        yield invalid(path, spec["nonResourceAttributes"], "disallowed on this kind of request")
 
 
 async def own_rules(authorizer: ModeAuthorizer, call: Call, body: Obj) -> Obj:
@@ -61,15 +59,14 @@ async def own_rules(authorizer: ModeAuthorizer, call: Call, body: Obj) -> Obj:
     return _review("SelfSubjectRulesReview", GROUP, body, metadata={}, spec={}, status=status)
 
 
-def check_spec(spec: Mapping[str, Any]) -> list[FieldError]:
+def check_spec(spec: Mapping[str, Any]) -> Iterator[FieldError]:
     resource, path = spec.get("resourceAttributes"), spec.get("nonResourceAttributes")
-    found = []
     if resource is not None and path is not None:
         detail = "cannot be specified in combination with resourceAttributes"
-        found.append(invalid(SPEC.child("nonResourceAttributes"), path, detail))
+        yield invalid(SPEC.child("nonResourceAttributes"), path, detail)
     if resource is None and path is None:
         detail = "exactly one of nonResourceAttributes or resourceAttributes must be specified"
-        found.append(invalid(SPEC.child("resourceAttributes"), None, detail))
+        yield invalid(SPEC.child("resourceAttributes"), None, detail)
     for key in ("fieldSelector", "labelSelector"):
         selector = (resource or {}).get(key)
         if selector is None:
@@ -78,13 +75,12 @@ def check_spec(spec: Mapping[str, Any]) -> list[FieldError]:
         raw, requirements = selector.get("rawSelector"), selector.get("requirements")
         if raw and requirements:
             detail = "may not specified at the same time as requirements"
-            found.append(invalid(where.child("rawSelector"), raw, detail))
+            yield invalid(where.child("rawSelector"), raw, detail)
         if not raw and not requirements:
             detail = f"when {where} is specified, requirements or rawSelector is required"
-            found.append(required(where.child("requirements"), detail))
+            yield required(where.child("requirements"), detail)
         for index, one in enumerate(requirements or ()):
-            found += _requirement(key, one, where.child("requirements").index(index))
-    return found
+            yield from _requirement(key, one, where.child("requirements").index(index))
 
 
 def _requirement(selector: str, one: Mapping[str, Any], path: Path) -> list[FieldError]:
@@ -120,13 +116,8 @@ async def answer(authorizer: ModeAuthorizer, kind: str, body: Obj, asked: Attrib
         verdict, reason = await authorizer.authorize(asked)
     except AuthorizationFailed as failed:
         verdict, reason, failure = failed.verdict, failed.reason, failed.message
-    status: dict[str, Any] = {"allowed": verdict is AccessDecision.ALLOW}
-    if verdict is AccessDecision.DENY:
-        status["denied"] = True
-    if reason:
-        status["reason"] = reason
-    if failure:
-        status["evaluationError"] = failure
+    more = {"denied": verdict is AccessDecision.DENY, "reason": reason, "evaluationError": failure}
+    status = {"allowed": verdict is AccessDecision.ALLOW, **{key: value for key, value in more.items() if value}}
     return _review(kind, GROUP, body, spec=body.get("spec") or {}, status=status)
 
 

@@ -64,12 +64,12 @@ class IssuerTokens:
             claims = dict(found.claims)
             if self._groups_claim and self._groups_claim not in claims and "_claim_names" in claims:
                 await self._fetch_groups(claims)
-        except (TokenRefused, ProviderError) as error:
+        except TokenRefused as error:
             raise TokenRefused(f"oidc: verify token: {error}") from None
         return TokenIdentity(self._mapper.user(claims), tuple(audiences))
 
     async def _verify(self, token: Unverified, provider: OidcIssuer) -> None:
-        """Raises TokenRefused, ProviderError."""
+        """Raises TokenRefused."""
         if token.header.get("alg") not in self._algorithms:
             raise TokenRefused(f"unsupported algorithm, expected one of {', '.join(self._algorithms)}")
         if not await provider.has_signed(token):
@@ -82,7 +82,7 @@ class IssuerTokens:
     async def _fetch_groups(self, claims: dict[str, Any]) -> None:
         """Distributed claims: another server has the groups (OpenID Connect Core 1.0, section 5.6.2).
 
-        Raises TokenRefused, ProviderError.
+        Raises TokenRefused.
         """
         name = self._groups_claim
         names, sources = claims["_claim_names"], claims.get("_claim_sources")
@@ -118,10 +118,6 @@ def _issuer_of(token: Unverified) -> str:
     return found if isinstance(found, str) else ""
 
 
-class ProviderError(Exception):
-    """The issuer does not answer, or its answer is invalid."""
-
-
 class OidcIssuer:
     """Sends the first request when the first token arrives, so the issuer may start after the apiserver."""
 
@@ -138,7 +134,7 @@ class OidcIssuer:
         self._turn = asyncio.Lock()
 
     async def has_signed(self, token: Unverified) -> bool:
-        """Fetches the keys anew if none fits. Raises ProviderError."""
+        """Fetches the keys anew if none fits. Raises TokenRefused."""
         if self._has_key_of(token):
             return True
         before = self._keys
@@ -146,7 +142,7 @@ class OidcIssuer:
             if self._keys is before:
                 if self._clock.monotonic() < self._next:
                     if self._problem:
-                        raise ProviderError(self._problem)
+                        raise TokenRefused(self._problem)
                     return False
                 await self._fetch()
         return self._has_key_of(token)
@@ -166,16 +162,16 @@ class OidcIssuer:
             if not self._jwks_uri:
                 document = await self._json(self._discovery_url)
                 if document.get("issuer") != self.issuer or not isinstance(document.get("jwks_uri"), str):
-                    raise ProviderError(f"{self._discovery_url} is not the document of {self.issuer}, or names no keys")
+                    raise TokenRefused(f"{self._discovery_url} is not the document of {self.issuer}, or names no keys")
                 self._jwks_uri = document["jwks_uri"]
             answer = await self._json(self._jwks_uri)
             self._keys = ()  # the earlier ones end also if none of the new ones can be used
             self._keys = jwt.PyJWKSet.from_dict(answer).keys
-        except (ProviderError, jwt.PyJWTError) as error:
+        except (TokenRefused, jwt.PyJWTError) as error:
             self._problem = f"fetching keys: {error}"
             self._next = self._clock.monotonic() + (_PAUSE_SECONDS if self._jwks_uri else _RETRY_SECONDS)
             log.warning("OpenID Connect issuer %s: %s", self.issuer, error)
-            raise ProviderError(self._problem) from None
+            raise TokenRefused(self._problem) from None
         self._problem, self._next = "", self._clock.monotonic() + _PAUSE_SECONDS
 
     async def _json(self, url: str) -> dict[str, Any]:
@@ -185,11 +181,11 @@ class OidcIssuer:
         except orjson.JSONDecodeError:
             found = None
         if not isinstance(found, dict):
-            raise ProviderError(f"{url} answers with no JSON object")
+            raise TokenRefused(f"{url} answers with no JSON object")
         return found
 
     async def get(self, url: str, token: str = "") -> bytes:
-        """Raises ProviderError."""
+        """Raises TokenRefused."""
         if self._client is None:
             transport = proxied_http.ProxiesOfEnvironment(server_trust.context(self._ca))
             self._client = httpx.AsyncClient(transport=transport, timeout=_ANSWER_SECONDS, follow_redirects=True)
@@ -197,9 +193,9 @@ class OidcIssuer:
         try:
             answer = await self._client.get(url, headers=headers)
         except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
-            raise ProviderError(f'Get "{url}": {str(error) or type(error).__name__}') from None
+            raise TokenRefused(f'Get "{url}": {str(error) or type(error).__name__}') from None
         if answer.status_code != 200 or len(answer.content) > _MOST_BYTES:
-            raise ProviderError(f"{url} answers with {answer.status_code} {answer.reason_phrase}")
+            raise TokenRefused(f"{url} answers with {answer.status_code} {answer.reason_phrase}")
         return answer.content
 
     async def close(self) -> None:

@@ -13,7 +13,7 @@ Bindings have the name of their role, unless another one follows after `=`, and 
 """
 
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -72,7 +72,9 @@ def parse(file: str) -> tuple[Role, ...]:
     for text in re.split(r"\n(?! )", re.sub(r"\n {6,}", " ", table).strip()):
         head, *lines = text.splitlines()
         words, rules = head.split(), [_rule(line) for line in lines]
-        roles.append(replace(_head(words), rules=(*rules, *([_EVENTS] if "EVENTS" in words else ()))))
+        namespace, _, name = words[0].rpartition("/")
+        labels, gathers = (tuple(word[1:] for word in words[1:] if word[0] == sign) for sign in "+<")
+        roles.append(Role(name, namespace, labels, gathers, (*rules, *([_EVENTS] if "EVENTS" in words else ()))))
     return tuple(roles)
 
 
@@ -84,12 +86,6 @@ def parse_bindings(file: str) -> tuple[Binding, ...]:
         namespace, _, role = place.rpartition("/")
         found.append(Binding(role, tuple(subjects), namespace, name))
     return tuple(found)
-
-
-def _head(words: list[str]) -> Role:
-    namespace, _, name = words[0].rpartition("/")
-    labels = tuple(word[1:] for word in words[1:] if word[0] == "+")
-    return Role(name, namespace, labels, tuple(word[1:] for word in words[1:] if word[0] == "<"))
 
 
 def _rule(line: str) -> AccessRule:

@@ -177,8 +177,7 @@ async def _join(settings: StoreSettings, storage: Storage, known: Sequence[peer_
 
 async def ask_members(url: str, tls: ClientTls | None) -> peer_pb2.MembersReply | None:
     try:
-        reply: peer_pb2.MembersReply = await ask(url, tls, PEER, "Members", peer_pb2.Empty(), ASK_SECONDS)
+        return await ask(url, tls, PEER, "Members", peer_pb2.Empty(), ASK_SECONDS)
     except RpcError as problem:
         log.debug("nobody answers at %s: %s", url, problem)
         return None
-    return reply

@@ -42,22 +42,21 @@ def _pages(size: int) -> int:
     return -(-size // PAGE)
 
 
-def _node(page: int, flags: int, count: int, size: int, parts: Iterable[bytes]) -> bytes:
-    pages = _pages(size)
-    return (_HEADER.pack(page, flags, count, pages - 1) + b"".join(parts)).ljust(pages * PAGE, b"\0")
+def _node(page: int, flags: int, count: int, parts: Iterable[bytes]) -> bytes:
+    body = b"".join(parts)
+    pages = _pages(_HEADER.size + len(body))
+    return (_HEADER.pack(page, flags, count, pages - 1) + body).ljust(pages * PAGE, b"\0")
 
 
 def _leaf(page: int, items: list[tuple[bytes, bytes]], flags: int = 0) -> bytes:
     offset = len(items) * _LEAF_ELEMENT.size
     elements: list[bytes] = []
     data: list[bytes] = []
-    size = _HEADER.size
     for number, (key, value) in enumerate(items):
         elements.append(_LEAF_ELEMENT.pack(flags, offset - number * _LEAF_ELEMENT.size, len(key), len(value)))
         data += (key, value)
         offset += len(key) + len(value)
-        size += _LEAF_ELEMENT.size + len(key) + len(value)
-    return _node(page, _LEAF, len(items), size, elements + data)
+    return _node(page, _LEAF, len(items), elements + data)
 
 
 def _branch(page: int, children: list[tuple[bytes, int]]) -> bytes:
@@ -67,7 +66,7 @@ def _branch(page: int, children: list[tuple[bytes, int]]) -> bytes:
         elements.append(_BRANCH_ELEMENT.pack(offset - number * _BRANCH_ELEMENT.size, len(key), child))
         keys.append(key)
         offset += len(key)
-    return _node(page, _BRANCH, len(children), _HEADER.size + offset, elements + keys)
+    return _node(page, _BRANCH, len(children), elements + keys)
 
 
 class _Plan:
@@ -163,8 +162,8 @@ class Writer:
         for number in range(2):
             fields = _META_FIELDS.pack(_MAGIC, _VERSION, PAGE, 0, self._root_page, 0, 2, high_water, number)
             meta = fields + _fnv1a(fields).to_bytes(8, "little")
-            yield _node(number, _META, 0, PAGE, [meta])
-        yield _node(2, _FREELIST, 0, PAGE, [])
+            yield _node(number, _META, 0, [meta])
+        yield _node(2, _FREELIST, 0, [])
         for name, source in self._buckets.items():
             plan = self._plans[name]
             items = iter(source())

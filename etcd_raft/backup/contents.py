@@ -38,7 +38,7 @@ def _revision_key(main: int, sub: int, is_deletion: bool = False) -> bytes:
     return _REVISION.pack(main, b"_", sub) + (b"t" if is_deletion else b"")
 
 
-class Image:
+class Image(Writer):
     """The present state as a database file; history is kept until `close`."""
 
     def __init__(self, store: StoreMachine) -> None:
@@ -48,17 +48,19 @@ class Image:
         self._live = list(space.live.values())
         self._log = space.history(space.compacted, space.revision)
         self._base: list[KeyRecord] = []
-        self._writer = Writer(
+        accounts = store.accounts.dump()
+        alarms = [(number(b"\x08", member) + number(b"\x10", kind), b"") for member, kind in store.alarms]
+        super().__init__(
             {
-                b"alarm": sorted(_alarms(store)).copy,
-                b"auth": list(_auth(store.accounts.dump())).copy,
-                b"authRoles": sorted(_roles(store.accounts.dump())).copy,
-                b"authUsers": sorted(_users(store.accounts.dump())).copy,
+                b"alarm": sorted(alarms).copy,
+                b"auth": list(_auth(accounts)).copy,
+                b"authRoles": sorted(_roles(accounts)).copy,
+                b"authUsers": sorted(_users(accounts)).copy,
                 b"cluster": [(b"clusterVersion", STORAGE_VERSION)].copy,
                 b"key": self._keys,
                 b"lease": sorted(_leases(store.leases.rows())).copy,
-                b"members": list[tuple[bytes, bytes]]().copy,
-                b"members_removed": list[tuple[bytes, bytes]]().copy,
+                b"members": tuple,
+                b"members_removed": tuple,
                 b"meta": list(_meta(self._compacted)).copy,
             }
         )
@@ -79,14 +81,7 @@ class Image:
             self._base.append(record)
             if len(self._base) % _SLICE == 0:
                 yield
-        yield from self._writer.measure()
-
-    @property
-    def size(self) -> int:
-        return self._writer.size
-
-    def chunks(self) -> Iterator[bytes]:
-        return self._writer.chunks()
+        yield from self.measure()
 
     def _keys(self) -> Items:
         for main, group in itertools.groupby(self._base, attrgetter("mod")):
@@ -105,11 +100,6 @@ def _message(record: KeyRecord) -> bytes:
     field = record.field
     _, start = read_varint(field, 1)
     return field[start:]
-
-
-def _alarms(store: StoreMachine) -> Items:
-    for member, kind in store.alarms:
-        yield number(b"\x08", member) + number(b"\x10", kind), b""
 
 
 def _auth(dump: Dump) -> Items:

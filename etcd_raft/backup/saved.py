@@ -6,8 +6,6 @@ The file is a database (see `bolt`) followed by its SHA-256. Both this store's a
 import hashlib
 import mmap
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 
 from google.protobuf.message import DecodeError
@@ -27,9 +25,8 @@ class SavedError(Exception):
     """The file cannot be used; the text says why."""
 
 
-@contextmanager
-def opened(path: Path, skip_hash_check: bool = False) -> Iterator[Reader]:
-    """The database in the file, after checking its checksum. Raises SavedError, also while it is read, and OSError."""
+def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> StoreMachine:
+    """Reads the state from the file, after checking its checksum. Raises SavedError, OSError."""
     size = path.stat().st_size
     has_digest = size % _BLOCK == _DIGEST_BYTES
     if size <= _BLOCK or (size % _BLOCK and not has_digest):
@@ -47,18 +44,12 @@ def opened(path: Path, skip_hash_check: bool = False) -> Iterator[Reader]:
     if not skip_hash_check and hashlib.sha256(memoryview(data)[:end]).digest() != data[end:]:
         raise SavedError(f"{path} is damaged: its checksum does not fit; use another copy")
     try:
-        yield Reader(memoryview(data)[:end])
+        return load(Reader(memoryview(data)[:end]), applied_index)
     except (DatabaseError, DecodeError) as problem:
         raise SavedError(
             f"{path} holds no database of etcd ({problem}); it is damaged, or was saved by a version of this store "
             "older than that format: save it again from a running member"
         ) from None
-
-
-def read(path: Path, applied_index: int, skip_hash_check: bool = False) -> StoreMachine:
-    """Reads the state from the file. Raises SavedError, OSError."""
-    with opened(path, skip_hash_check) as database:
-        return load(database, applied_index)
 
 
 def main(arguments: list[str]) -> None:

@@ -27,14 +27,11 @@ class Admission:
     hosts: tuple[str, ...] = ()
     revocations: Path | None = None
 
-    def __bool__(self) -> bool:
-        return bool(self.common_name or self.hosts or self.revocations)
-
     def admits(self, certificate: bytes | None) -> bool:
         """`certificate` in DER, verified by TLS."""
         if certificate is None:
             return not (self.common_name or self.hosts)
-        if not self:
+        if not (self.common_name or self.hosts or self.revocations):
             return True
         from cryptography import x509
 

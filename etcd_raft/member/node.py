@@ -78,6 +78,8 @@ class RaftNode:
     """Create it, then run `run`, which ends with StoppedError or by cancellation."""
 
     def __init__(self, replica: Replica, transport: Transport, clock: Clock, rng: Rng, options: NodeOptions) -> None:
+        self.cluster_id = replica.cluster_id
+        self.member_id = replica.member_id
         self._replica = replica
         self._raw = replica.raw
         self._transport = transport
@@ -496,14 +498,6 @@ class RaftNode:
         return max(others, key=others.__getitem__, default=0)
 
     # -- Status
-
-    @property
-    def cluster_id(self) -> int:
-        return self._replica.cluster_id
-
-    @property
-    def member_id(self) -> int:
-        return self._replica.member_id
 
     @property
     def leader_id(self) -> int:

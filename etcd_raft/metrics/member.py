@@ -64,12 +64,9 @@ def of_calls(host: Http2Host) -> Iterator[Family]:
         for identity, durations in timed:
             took.add_distribution(identity, durations)
         yield took
-    bytes_received, bytes_sent = host.traffic()
-    for name, about, value in (
-        ("etcd_network_client_grpc_received_bytes_total", "Bytes received from clients.", bytes_received),
-        ("etcd_network_client_grpc_sent_bytes_total", "Bytes sent to clients.", bytes_sent),
-    ):
-        yield Family(name, "counter", about, [("", float(value))])
+    bytes_in, bytes_out = host.traffic()
+    yield one("etcd_network_client_grpc_received_bytes_total", "counter", "Bytes received from clients.", bytes_in)
+    yield one("etcd_network_client_grpc_sent_bytes_total", "counter", "Bytes sent to clients.", bytes_out)
     requests = Family("etcd_server_client_requests_total", "counter", "Calls by kind.")
     for kind, streams in (("unary", False), ("stream", True)):
         methods = (m for m in host.methods.values() if (m.streams_in or m.streams_out) is streams)

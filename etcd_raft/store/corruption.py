@@ -30,10 +30,9 @@ async def hashed(store: StoreMachine, revision: int = 0) -> peer_pb2.HashReply:
     revision = revision or space.revision
     check_revision(space, revision)
     compacted, crc = space.compacted, 0
-    steps = hash_steps(space, revision)
     space.pin()
     try:
-        while (step := next(steps, None)) is not None:
+        for step in hash_steps(space, revision):
             crc = step
             await asyncio.sleep(0)
     finally:

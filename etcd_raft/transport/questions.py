@@ -59,20 +59,17 @@ class PeerQuestions:
 
     async def hash_of(self, member: Member, revision: int) -> peer_pb2.HashReply:
         """Raises RpcError."""
-        reply: peer_pb2.HashReply
-        reply = await self._ask(member, "HashKv", peer_pb2.HashRequest(revision=revision), HASH_SECONDS)
-        return reply
+        url, request = member.peer_urls[0], peer_pb2.HashRequest(revision=revision)
+        return await ask(url, self._tls, PEER_STORE, "HashKv", request, HASH_SECONDS)
 
     async def lease_at_leader(self, lease_id: int) -> float:
         """Seconds; negative if there is no such lease. Raises Refusal."""
         leader = next((m for m in self._node.members() if m.id == self._node.leader_id), None)
         if leader is None:
             raise unavailable("no leader")
+        url, request = leader.peer_urls[0], peer_pb2.LeaseRequest(id=lease_id)
         try:
-            reply = await self._ask(leader, "LeaseRemaining", peer_pb2.LeaseRequest(id=lease_id), LEASE_SECONDS)
+            reply = await ask(url, self._tls, PEER_STORE, "LeaseRemaining", request, LEASE_SECONDS)
         except RpcError as problem:
             raise unavailable(f"request timed out: the leader was asked in vain: {problem.message}") from None
         return float(reply.remaining)
-
-    async def _ask(self, member: Member, rpc: str, request: Any, seconds: float) -> Any:
-        return await ask(member.peer_urls[0], self._tls, PEER_STORE, rpc, request, seconds)

@@ -6,6 +6,7 @@ create revisions. etcd's client library uses the same keys, so its contenders ta
 
 import asyncio
 from collections.abc import AsyncIterator
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from typing import Final
 
@@ -131,10 +132,8 @@ class Contest:
             raise RpcError(Code.UNKNOWN, "mutex: session is expired")
 
     async def _abandon(self, place: Contender, context: CallContext) -> None:
-        try:
+        with suppress(EtcdError):  # the key disappears with its lease
             await self.leave(place, context)
-        except EtcdError:
-            return  # the key disappears with its lease
 
     def first(self, prefix: bytes) -> KeyRecord | None:
         records = self.access.store.space.records(prefix, prefix_end(prefix))
@@ -196,16 +195,13 @@ class LockAndElectionService:
         """Yields every leader from now on, and every value that it proclaims."""
         prefix = request.name + b"/"
         await self._contest.check_readable(prefix, context)
-        bell = Bell(self.access, prefix)
         told: KeyRecord | None = None
-        try:
+        with closing(Bell(self.access, prefix)) as bell:
             while True:
                 for record in self._news(prefix, told):
                     told = record
                     yield self._told(record)
                 await bell.wait()
-        finally:
-            bell.close()
 
     def _news(self, prefix: bytes, told: KeyRecord | None) -> list[KeyRecord]:
         first, space = self._contest.first(prefix), self.access.store.space

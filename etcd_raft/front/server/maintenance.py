@@ -4,6 +4,7 @@ import asyncio
 import hashlib
 import re
 from collections.abc import AsyncIterator
+from contextlib import closing
 from typing import Final
 
 from component_base.rpc import CallContext, Code
@@ -100,8 +101,7 @@ class MaintenanceService:
         """A database in etcd's format, followed by its SHA-256, with which etcdctl checks that it is complete."""
         await check_member(self.access, request, context)
         self.access.check_admin(context)
-        image = Image(self.access.store)
-        try:
+        with closing(Image(self.access.store)) as image:
             for _ in image.prepare():
                 await asyncio.sleep(0)
             digest, left = hashlib.sha256(), image.size
@@ -109,8 +109,6 @@ class MaintenanceService:
                 digest.update(chunk)
                 left -= len(chunk)
                 yield self._part(chunk, left + digest.digest_size)
-        finally:
-            image.close()
         yield self._part(digest.digest(), 0)
 
     def _part(self, blob: bytes, left: int) -> rpc_pb2.SnapshotResponse:

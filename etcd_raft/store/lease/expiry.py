@@ -28,7 +28,11 @@ class LeaseClock(TableWatcher):
     # -- Called by the table
 
     def begun(self, lease: Lease) -> None:
-        self._set(lease.id, self._clock.monotonic() + lease.ttl)
+        deadline = self._deadlines[lease.id] = self._clock.monotonic() + lease.ttl
+        heapq.heappush(self._due, (deadline, lease.id))
+        # Each renewal leaves its old deadline in the heap, so it must be cleaned from time to time.
+        if len(self._due) > 64 and len(self._due) > 4 * len(self._deadlines):
+            self._rebuild()
 
     def revoked(self, lease_id: int) -> None:
         self._deadlines.pop(lease_id, None)
@@ -79,13 +83,6 @@ class LeaseClock(TableWatcher):
             if lease.ttl > CHECKPOINT_SECONDS and 0 < left < (lease.remaining or lease.ttl):
                 found.append((lease.id, left))
         return found
-
-    def _set(self, lease_id: int, deadline: float) -> None:
-        self._deadlines[lease_id] = deadline
-        heapq.heappush(self._due, (deadline, lease_id))
-        # Each renewal leaves its old deadline in the heap, so it must be cleaned from time to time.
-        if len(self._due) > 64 and len(self._due) > 4 * len(self._deadlines):
-            self._rebuild()
 
     def _rebuild(self) -> None:
         self._due = [(deadline, lease_id) for lease_id, deadline in self._deadlines.items()]

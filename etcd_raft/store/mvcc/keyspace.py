@@ -118,10 +118,9 @@ class Keyspace:
 
     def span(self, start: bytes, end: bytes | None) -> tuple[int, int]:
         """The positions in `order` of the present keys in a range."""
-        if end is None:
-            position = self.order.bisect_left(start)
-            return position, position + (start in self.live)
         first = self.order.bisect_left(start)
+        if end is None:
+            return first, first + (start in self.live)
         return first, max(first, self.order.bisect_left(end) if end else len(self.order))
 
     def records(self, start: bytes, end: bytes | None, limit: int = 0) -> list[KeyRecord]:

@@ -158,8 +158,7 @@ class WatchTable:
                 if size <= 0:
                     last = record.mod
         watcher.needs = max(watcher.needs, last + 1)
-        if watcher.needs > self._space.revision:
-            self._join(watcher)
+        self.add(watcher)
         return Batch(self._space, found, first, last) if found else None
 
     # -- Publishing

@@ -2,6 +2,7 @@
 
 import asyncio
 import sys
+from contextlib import closing
 from pathlib import Path
 
 from cluster_dns.audience import Audience
@@ -57,15 +58,12 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
                 transport, listener = await server.start(address, port)
             except OSError as error:
                 fail(PROGRAM, f"--port: cannot answer on {address}:{port}: {error.strerror}")
-            try:
+            with closing(transport), closing(listener):
                 await informers.synced()
                 zone.is_complete = True
                 ready.set()
                 print(f"{PROGRAM}: ready on {address}:{port}", file=sys.stderr, flush=True)
                 await asyncio.Event().wait()
-            finally:
-                transport.close()
-                listener.close()
 
     host = await start_port(PROGRAM, "metrics-bind-address", values["metrics-bind-address"], app)
     try:

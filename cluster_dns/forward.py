@@ -7,6 +7,7 @@ seconds, so that without an internet connection clients get SERVFAIL at once ins
 import asyncio
 import logging
 from collections.abc import Callable, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import cast
 
@@ -110,19 +111,15 @@ class Forwarder:
         transport, _ = await loop.create_datagram_endpoint(
             lambda: _Exchange(identity + query[2:], answer), remote_addr=(resolver, self._port)
         )
-        try:
+        with closing(transport):
             return query[:2] + (await answer)[2:]
-        finally:
-            transport.close()
 
     async def _tcp(self, resolver: str, query: bytes) -> bytes:
         reader, writer = await asyncio.open_connection(resolver, self._port)
-        try:
+        with closing(writer):
             writer.write(len(query).to_bytes(2, "big") + query)
             await writer.drain()
             return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
-        finally:
-            writer.close()
 
 
 class _Exchange(asyncio.DatagramProtocol):

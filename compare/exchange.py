@@ -7,7 +7,7 @@ import json
 import re
 import ssl
 import time
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
@@ -60,16 +60,15 @@ class ComparedResponse:
     body: Any
 
 
-@dataclass
 class Peer:
     """One server and what it has answered. Not for several threads at a time."""
 
-    name: str
-    port: int
-    tls: ssl.SSLContext
-    kept: dict[str, dict[str, str]] = field(default_factory=dict)
-    _connection: http.client.HTTPSConnection | None = field(default=None, init=False)
-    _used: float = field(default=0.0, init=False)
+    def __init__(self, name: str, port: int, tls: ssl.SSLContext) -> None:
+        self.name = name
+        self.kept: dict[str, dict[str, str]] = {}
+        #: After `close`, the next request opens it again.
+        self._connection = http.client.HTTPSConnection("127.0.0.1", port, timeout=HANG_SECONDS, context=tls)
+        self._used = 0.0
 
     def send(self, request: ComparedRequest) -> ComparedResponse:
         answer = self._sent(request)
@@ -80,15 +79,10 @@ class Peer:
         return answer
 
     def _sent(self, request: ComparedRequest) -> ComparedResponse:
-        now = time.monotonic()
-        if self._connection is not None and now - self._used > IDLE_SECONDS:
-            self._connection.close()
-            self._connection = None
+        connection, now = self._connection, time.monotonic()
+        if now - self._used > IDLE_SECONDS:
+            connection.close()
         self._used = now
-        connection = self._connection or http.client.HTTPSConnection(
-            "127.0.0.1", self.port, timeout=HANG_SECONDS, context=self.tls
-        )
-        self._connection = None
         path, data = self._filled(request.path, quoted=True), self._filled(request.text()).encode("latin-1")
         if "&resourceVersion=&" in path:  # the object was refused, so that nothing will end the watch early
             path = path.replace("&timeoutSeconds=2&", "&timeoutSeconds=1&")
@@ -106,7 +100,6 @@ class Peer:
             connection.close()
         else:
             body = _parsed(response.read())
-            self._connection = None if response.will_close else connection
         if request.keep:
             metadata = body.get("metadata") if isinstance(body, dict) else None
             known = metadata if isinstance(metadata, dict) else {}

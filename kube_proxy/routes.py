@@ -25,7 +25,8 @@ def wanted(nodes: Iterable[Node], own_name: str, cluster_cidr: str) -> tuple[dic
     """
     v6 = ":" in cluster_cidr
     cluster, routes, taken, refused = span(cluster_cidr, v6), dict[str, str](), list[Span](), set[str]()
-    for node in sorted(nodes, key=lambda one: (one.metadata.name != own_name, one.metadata.age)):
+    oldest_first = sorted(nodes, key=lambda one: (one.metadata.creationTimestamp, one.metadata.name))
+    for node in sorted(oldest_first, key=lambda one: one.metadata.name != own_name):
         for cidr in node.spec.podCIDRs or [node.spec.podCIDR]:
             part = span(cidr, v6)
             if part is None:

@@ -74,11 +74,6 @@ class NodeSpec(views.NodeSpec, frozen=True):
 class NodeMeta(BriefMeta, frozen=True):
     creationTimestamp: str = ""
 
-    @property
-    def age(self) -> tuple[str, str]:
-        """Older Nodes come first."""
-        return self.creationTimestamp, self.name
-
 
 class Node(Struct, frozen=True):
     metadata: NodeMeta

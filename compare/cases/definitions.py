@@ -21,8 +21,7 @@ _CRD = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
 
 @cache
 def shapes() -> list[Obj]:
-    found: list[Obj] = yaml.safe_load(files("compare").joinpath("definitions.yaml").read_text())
-    return found
+    return yaml.safe_load(files("compare").joinpath("definitions.yaml").read_text())
 
 
 def definition(shape: Obj, number: int) -> Obj:

@@ -28,8 +28,7 @@ def _read(name: str) -> Any:
 
 def workloads() -> dict[str, list[Step]]:
     """The stories that are the same in each run, by their names."""
-    found: dict[str, list[Step]] = _read("workloads.yaml")
-    return found
+    return _read("workloads.yaml")
 
 
 def story(seed: int, number: int) -> list[Step]:

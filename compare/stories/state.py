@@ -156,8 +156,7 @@ class StoryNames:
 
     def _message(self, text: str) -> str:
         """Clients put events together when there are many, which depends on how often a controller looks."""
-        found: str = _NORMAL.value(self.text(text.removeprefix("(combined from similar events): ")))
-        return found
+        return _NORMAL.value(self.text(text.removeprefix("(combined from similar events): ")))
 
 
 @lru_cache(maxsize=5_000)

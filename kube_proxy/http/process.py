@@ -159,13 +159,11 @@ class HaproxyProcess:
         """The answer to commands of HAProxy's Runtime API. Raises ProxyError."""
         try:
             reader, writer = await asyncio.open_unix_connection(str(self.folder / socket))
-            try:
+            with contextlib.closing(writer):
                 writer.write(f"{line}\n".encode())
                 writer.write_eof()
                 async with asyncio.timeout(PATIENCE_SECONDS):
                     return (await reader.read()).decode().strip()
-            finally:
-                writer.close()
         except (OSError, TimeoutError) as error:
             raise ProxyError(f"haproxy does not answer: {error}") from error
 

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Iterator
 from contextlib import suppress
 
-from kube_proxy.dumps import FAMILIES, NETFILTER, nested, text
+from kube_proxy.dumps import FAMILIES, NETFILTER, connect, nested, text
 from kube_proxy.netlink import sets
 from kube_proxy.netlink.rules import translate
 from kube_proxy.netlink.sets import UnknownWordsError
@@ -98,8 +98,7 @@ class TableSocket:
 
     def _send(self, packet: bytes, last: int) -> None:
         if self._socket is None:
-            self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, NETFILTER)
-            self._socket.settimeout(30)
+            self._socket = connect(NETFILTER)
             self._socket.bind((0, 0))
         if len(packet) > _USUAL_BYTES:
             with suppress(PermissionError):  # in a container without the host's rights; then the system's limit holds

@@ -155,7 +155,7 @@ class PeerSets:
 
     def _candidates(self, namespace: str, selector: LabelSelector) -> Iterable[PodAddress]:
         """All pods that it may select: thousands of policies must not compare all pods with each."""
-        label = next(iter(selector.matchLabels.items()), None)
+        label = _label(selector)
         found = self._pods.get(namespace) if label is None else self._labelled.get((namespace, *label))
         return found.values() if found is not None else ()
 

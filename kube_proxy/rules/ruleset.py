@@ -9,6 +9,7 @@ from base64 import b32encode
 from dataclasses import dataclass, field
 from ipaddress import ip_address, ip_network
 
+from component_base.hosts import authority
 from kube_proxy.rules import base
 from kube_proxy.rules.base import Network
 from kube_proxy.rules.service_map import Endpoint, ServicePort, choose, usable
@@ -159,17 +160,15 @@ def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: Netw
 
 
 def add_endpoint(rules: Ruleset, service: ServicePort, endpoint: Endpoint, network: Network) -> None:
-    ip, v6 = endpoint.ip, network.v6
     # If a pod reaches itself through its Service, the answer must come from the Service's address.
-    chain = [f"{network.family} saddr {ip} jump {base.CHAIN_MARK}"]
+    chain = [f"{network.family} saddr {endpoint.ip} jump {base.CHAIN_MARK}"]
     if service.affinity_seconds:
         seen = affinity_set(service, endpoint)
         kind = f"type {network.address_type} ; flags dynamic,timeout ; timeout {service.affinity_seconds}s ;"
         rules.sets[seen] = f"set {seen} {{ {kind} }}"
         rules.elements.setdefault(seen, {})
         chain.append(f"update @{seen} {{ {network.family} saddr }}")
-    target = f"[{ip}]:{endpoint.port}" if v6 else f"{ip}:{endpoint.port}"
-    chain.append(f"meta l4proto {service.protocol} dnat to {target}")
+    chain.append(f"meta l4proto {service.protocol} dnat to {authority(endpoint.ip, endpoint.port)}")
     rules.chains[endpoint_chain(service, endpoint)] = tuple(chain)
 
 

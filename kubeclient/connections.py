@@ -28,6 +28,8 @@ IDLE_CONNECTIONS = 64
 #: RFC 9113 advises servers to take at least so many requests on one connection.
 _USUAL_STREAMS = 100
 _MOST_REFUSALS = 3
+#: For a head that is too large, a server may close the connection with all its watches.
+_LONGEST_SHARED = 8192
 #: Characters that need no encoding in a path; "%" is among them because callers may have encoded the path.
 _SAFE = "/._~:@!$&'()*+,;=%?-"
 _plain = re.compile(f"[A-Za-z0-9{re.escape(_SAFE)}]*").fullmatch
@@ -48,7 +50,7 @@ class Reply(Protocol):
         """All the rest of the body."""
 
     async def rest(self, seconds: float) -> None:
-        """Lets the next part of the body collect for this many seconds, so that it costs only one wake-up."""
+        """Lets the next part of the body collect for this many seconds, so that its reader wakes only once."""
 
     async def close(self) -> None: ...
 
@@ -88,7 +90,7 @@ class Connections:
         """The path of the URL `server` is put before every request's; its certificate must contain `tls_name`.
 
         `at` is the host and port to connect to, if they differ from those of the URL. With `shared_tls`, which must
-        offer HTTP/2, GETs share a connection. Writes do not: no Lease waits behind a list, and they reach all workers.
+        offer HTTP/2, GETs share a connection. Writes do not: they wait behind no list, and reach all workers.
         """
         url = urlsplit(server)
         assert url.hostname is not None, f"{server} names no host"
@@ -143,7 +145,7 @@ class Connections:
         """None if the server does not speak HTTP/2, or keeps refusing the stream."""
         where = {":method": "GET", ":scheme": "https", ":authority": self._authority, ":path": self._prefix + target}
         refusals = 0
-        while self._shared_tls is not None and refusals < _MOST_REFUSALS:
+        while self._shared_tls is not None and refusals < _MOST_REFUSALS and len(target) < _LONGEST_SHARED:
             connection = next((one for one in self._shared if one.is_usable), None)
             if connection is None:
                 if self._sharing is None or self._sharing.done():

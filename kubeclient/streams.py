@@ -79,8 +79,9 @@ class StreamReply(Http2Stream):
     def give_up(self) -> None:
         connection = self._connection
         if self.id in connection.streams:
-            # Behind a proxy, a connection can lead nowhere although TCP works. The next request must not try it again.
-            connection.is_leaving = connection.is_leaving or connection.bytes_received == self._received
+            if connection.bytes_received == self._received:  # behind a proxy, it can lead nowhere although TCP works
+                connection.heard = False  # so it gets no request until something arrives
+                connection.ping()
             connection.reset(self, CANCEL)
             connection.tidy()
 
@@ -101,7 +102,7 @@ class SharedConnection(Http2Connection):
 
     @property
     def is_usable(self) -> bool:
-        is_open = not (self.is_closed or self.is_leaving or self.transport.is_closing())
+        is_open = self.heard and not (self.is_closed or self.is_leaving or self.transport.is_closing())
         return is_open and len(self.streams) < self.most_streams and self._next_id < MAX_STREAM_ID
 
     def ask(self, fields: list[tuple[str, str]], patience: float | None) -> StreamReply:
@@ -136,6 +137,7 @@ class SharedConnection(Http2Connection):
     def _look(self) -> None:
         self._due, now = inf, self.now()
         for reply in list(self.streams.values()):
+            reply.heard_at = now if reply.messages else reply.heard_at  # its reader is slow, not the server
             if now < reply.heard_at + reply.patience:
                 self._look_at(reply.heard_at + reply.patience)
             else:

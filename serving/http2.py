@@ -16,9 +16,11 @@ from component_base.http2.connection import (
     PROTOCOL_ERROR,
     REFUSED_STREAM,
     STREAM_CLOSED,
+    WINDOW_UPDATE,
     ConnectionFault,
     Http2Connection,
     Http2Stream,
+    frame,
 )
 from component_base.http2.headers import CUT, HeaderDecoder, Headers
 from component_base.http2.pings import Keepalive
@@ -67,7 +69,8 @@ class RequestStream(Http2Stream):
     def sent(self) -> None:
         super().sent()
         if self.is_answered and self.connection.streams.pop(self.id, None) is not None and not self.ended:
-            self.connection.reset(self, NO_ERROR)  # the client may keep the rest of its request
+            # The rest of the request may come, and is dropped. After the usual reset, curl 7.88 loses the answer.
+            self.connection.write(frame(WINDOW_UPDATE, 0, self.id, (1 << 30).to_bytes(4, "big")))
 
 
 class Http2Protocol(Http2Connection):
@@ -82,7 +85,7 @@ class Http2Protocol(Http2Connection):
         #: What has yet to come of the client's first bytes.
         self._preface = PREFACE
         self._running = 0
-        self._is_leaving = self._is_stopping = False
+        self._is_stopping = False
         self._idle_until = 0.0
         self._timer = self._loop.call_later(HEAD_SECONDS, self._maybe_idle)
 
@@ -140,6 +143,12 @@ class Http2Protocol(Http2Connection):
         if stream_id <= self._last_id or not stream_id & 1:
             self._on_trailers(stream_id, headers, ends)
             return
+        running = self._running
+        self._on_request(stream_id, headers, ends)
+        if self._running == running:
+            self.count_waste()
+
+    def _on_request(self, stream_id: int, headers: Headers, ends: bool) -> None:
         self._last_id = stream_id
         lengths = [value for name, value in headers if name == "content-length"]
         is_known = len(lengths) == 1 and lengths[0].isdecimal() and len(lengths[0]) < 19
@@ -166,8 +175,7 @@ class Http2Protocol(Http2Connection):
         if lengths or not ends:  # as HTTP/1.1 says that a body follows
             told = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
             scope["headers"] = [*scope["headers"], told]
-        if self.state.sends_away() and not self._is_leaving:
-            self._is_leaving = True
+        if self.state.sends_away():
             self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
         cycle = stream.cycle = Http2Cycle(stream, scope, True, ("expect", "100-continue") in headers)
         scope["extensions"]["skiff.answer"] = cycle

@@ -287,12 +287,7 @@ class Http2Connection(asyncio.Protocol):
             if not flags & ACK:
                 self._settings(payload)
         elif kind == RST_STREAM:
-            # A peer that keeps starting and resetting calls would keep the server busy for nothing (CVE-2023-44487).
-            now = self._loop.time()
-            self._resets = max(0.0, self._resets - (now - self._reset_at) * _RESETS_PER_SECOND) + 1
-            self._reset_at = now
-            if self._resets > 2 * _RESETS_PER_SECOND:
-                raise ConnectionFault(ENHANCE_YOUR_CALM, "too many calls were reset")
+            self.count_waste()
             stream = self.streams.pop(stream_id, None)
             if stream is not None:
                 self._drop(stream)
@@ -303,6 +298,14 @@ class Http2Connection(asyncio.Protocol):
             self._continuation(flags, payload)
         elif kind == PUSH:
             raise ConnectionFault(PROTOCOL_ERROR, "push is not accepted")
+
+    def count_waste(self) -> None:
+        """A peer that keeps resetting calls, or the like, would keep us busy for nothing (CVE-2023-44487)."""
+        now = self._loop.time()
+        self._resets = max(0.0, self._resets - (now - self._reset_at) * _RESETS_PER_SECOND) + 1
+        self._reset_at = now
+        if self._resets > 2 * _RESETS_PER_SECOND:
+            raise ConnectionFault(ENHANCE_YOUR_CALM, "too many calls were reset or refused, or settings changed")
 
     def _continuation(self, flags: int, payload: bytes) -> None:
         if self._block is None:
@@ -383,9 +386,12 @@ class Http2Connection(asyncio.Protocol):
         self._window += more
         if self._window > _MAX_WINDOW:
             raise ConnectionFault(FLOW_CONTROL_ERROR, "the window has overflown")
-        self._pump_blocked()
+        if self._window == more:
+            self._pump_blocked()
 
     def _settings(self, payload: bytes) -> None:
+        if self._blocked:  # each of them is tried again
+            self.count_waste()
         # The peer applies the new sizes from this acknowledgement on, so it comes before what uses them.
         self.write(frame(SETTINGS, ACK, 0))
         for name, size in dict(_SETTING.iter_unpack(payload)).items():
@@ -463,6 +469,9 @@ class Http2Connection(asyncio.Protocol):
 
     def _pump_blocked(self) -> None:
         for stream in list(self._blocked.values()):
+            if self.is_paused or not self._window:
+                return
+            self._blocked[stream.id] = self._blocked.pop(stream.id, stream)  # next time, the others come first
             self._pump(stream)
 
     def send_headers(self, stream_id: int, block: bytes, ends: bool) -> None:

@@ -86,7 +86,8 @@ class HeaderDecoder:
             if total > _HOPELESS_BYTES:
                 raise ValueError("headers are too large")
             headers.append(header)
-        if total > self._most_bytes:  # the trouble of one call: all others still need the table that follows from it
+        # The trouble of one call: all others still need the table that follows from it.
+        if total > min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end):  # only repeats unfold to more
             return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), CUT)
         return tuple(headers)
 
@@ -154,9 +155,11 @@ def encode(headers: Headers) -> bytes:
 
 
 def encode_fields(fields: list[tuple[bytes, bytes]]) -> bytes:
-    """Quicker than `encode`, for blocks that are sent once. Each says that we use no table: some peers allow none."""
-    parts = [b"\x20"]
+    """Quicker than `encode`, for blocks that are sent once. Raises ValueError for a line break."""
+    parts = [b"\x20"]  # says that we use no table: some peers allow none
     for name, value in fields:
+        if 10 in value or 13 in value:
+            raise ValueError(f"the header {name!r} contains a line break")
         parts += (b"\0", _length(len(name), 0), name, _length(len(value), 0), value)
     return b"".join(parts)
 

@@ -2,10 +2,12 @@
 
 import asyncio
 import gc
+import shutil
 import ssl
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Sequence
 from pathlib import Path
+from subprocess import PIPE
 from typing import Any
 
 import httpx
@@ -187,7 +189,8 @@ async def test_both_versions_show_the_application_the_same(site: Site) -> None:
         ("GET", "/two words", [], 400),
         ("GET", "/ü", [], 400),
         ("SING", "/", [], 400),
-        ("GET", "/", [("long", "a" * 3000)] * 100, 431),
+        ("GET", "/", [(f"long{n}", "a" * 3000) for n in range(90)], 431),
+        ("GET", "/", [("again", "a" * 100)] * 200, 431),
     ],
 )
 async def test_a_bad_head_ends_only_its_request(
@@ -229,8 +232,34 @@ async def test_a_body_waits_at_the_client_until_it_is_read(site: Site, stranger:
 
 async def test_an_early_answer_frees_its_stream(stranger: Stranger) -> None:
     for _ in range(2 * STREAMS):
-        assert await stranger.outcome(stream := stranger.ask("/early", method="POST")) == 200
-        assert (await stranger.event(stream, events.StreamReset)).error_code == ErrorCodes.NO_ERROR
+        stream = stranger.ask("/early", method="POST")
+        assert await stranger.outcome(stream) == 200
+        stranger.h2.send_data(stream, b"the rest", end_stream=True)
+
+
+@pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
+async def test_curl_gets_an_answer_that_comes_while_it_sends(site: Site) -> None:
+    asked = "-sk", "--noproxy", "*", "-m20", "--data-binary", "@-", f"https://127.0.0.1:{site.server.port}/early"
+    curl = await asyncio.create_subprocess_exec("curl", "--http2", *asked, stdin=PIPE, stdout=PIPE)
+    assert ((await curl.communicate(PIECE * 10))[0], curl.returncode) == (b"ok", 0)
+
+
+async def test_a_small_answer_passes_a_large_one(stranger: Stranger) -> None:
+    stranger.h2.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: 1 << 24})
+    await stranger.outcome(stranger.ask("/large"))
+    await stranger.outcome(small := stranger.ask("/"))
+    for _ in range(2):
+        stranger.h2.increment_flow_control_window(1000)
+    await stranger.event(small, events.StreamEnded)
+
+
+async def test_a_client_that_only_gets_refusals_is_sent_away(
+    stranger: Stranger, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("component_base.http2.connection._RESETS_PER_SECOND", 1)
+    for _ in range(STREAMS):
+        stranger.ask("/", method="SING")
+    assert (await stranger.event(0, events.ConnectionTerminated)).error_code == ErrorCodes.ENHANCE_YOUR_CALM
 
 
 async def test_requests_that_were_given_up_count_while_they_run(site: Site, stranger: Stranger) -> None:
@@ -316,6 +345,18 @@ async def test_a_silent_connection_is_not_tried_again(site: Site, client: Connec
         async with asyncio.timeout(20 if patience else 0.05):
             await get(client, "/", patience)
     assert await (await get(client)).body() == b"ok"
+
+
+async def test_one_requests_trouble_leaves_the_connection_to_the_others(site: Site, client: Connections) -> None:
+    await (await get(client, "/watch")).chunk()
+    with pytest.raises(ValueError, match="line break"):
+        await client.send("GET", "/", {"a": "two\nlines"}, None, 20)
+    assert await (await get(client, "/" + "a" * 300_000)).body() == b"ok"
+    with pytest.raises(httpx.ReadTimeout):
+        await get(client, "/waits", 0.05)
+    await until(lambda: client._shared[0].is_usable)
+    await get(client)
+    assert site.scopes[0]["client"] == site.scopes[-1]["client"]
 
 
 async def test_a_server_without_it_is_asked_in_the_old_way(tmp_path: Path) -> None:

@@ -29,7 +29,7 @@ from serving.heads import Heads
 from serving.http2_cycle import Http2Cycle, Malformed, scope_of
 from serving.protocol import HEAD_SECONDS, KEEP_ALIVE_SECONDS, ServiceState, about
 
-#: Of a request's head, and of what a client may send of a body before it is read. Upstream has the same window.
+#: The largest head, and how much of a body may come before it is read. Upstream has the same window.
 MOST_BYTES: Final = 256 * 1024
 #: Bodies wait while the socket is full, so only a client that asks on without reading gets so far.
 _MOST_UNREAD_BYTES: Final = 2 * 1024 * 1024

@@ -137,6 +137,7 @@ def route(
     routings = [Routing(ingress, objects, owners) for ingress in ordered]
     _each(routings, lambda one: one.claim_paths(hosts))
     _each(routings, Routing.add_default_or_canary)
+    owners.clear()  # or all would refer to each other, and wait for the garbage collector
     served: Rules = {}
     for host, rules in (pair for one in routings for pair in one.rules.items()):
         served.setdefault(host, []).extend(rules)

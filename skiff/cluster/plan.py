@@ -5,6 +5,7 @@ when all processes in its `needs` are ready; readiness is checked as by upstream
 """
 
 import sys
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -71,38 +72,42 @@ def service(module: str, *flags: str) -> tuple[str, ...]:
     return (sys.executable, "-m", module, *flags)
 
 
+def _ours(module: str, flags: Sequence[str], probe: Probe, needs: tuple[str, ...]) -> Process:
+    return Process(module, service(module, *flags), probe, needs)
+
+
+def _own_apiserver(settings: ClusterSettings) -> tuple[str, ...]:
+    return ("apiserver",) if settings.role == "control-plane" else ()
+
+
 def etcd(settings: ClusterSettings, layout: Layout) -> Process:
     pki, ports = layout.pki / "etcd", settings.ports
     client, peer = settings.url(ports.etcd_client), settings.url(ports.etcd_peer)
     local = f"unix://{layout.store_socket},https://127.0.0.1:{ports.etcd_client}"
     founders = {**settings.store_peers, settings.node_name: peer}
-    return Process(
-        "etcd",
-        service(
-            "etcd_raft",
-            f"--name={settings.node_name}",
-            f"--data-dir={layout.etcd}",
-            f"--listen-client-urls={local}" + ("" if settings.node_ip == "127.0.0.1" else f",{client}"),
-            f"--advertise-client-urls={client}",
-            f"--listen-peer-urls={peer}",
-            f"--initial-advertise-peer-urls={peer}",
-            f"--peer-hosts-file={layout.kubeconfigs / APISERVERS}",
-            f"--initial-cluster={','.join(f'{name}={url}' for name, url in founders.items())}",
-            f"--initial-cluster-state={'existing' if settings.store_peers else 'new'}",
-            f"--cert-file={pki / 'server.crt'}",
-            f"--key-file={pki / 'server.key'}",
-            f"--trusted-ca-file={pki / 'ca.crt'}",
-            "--client-cert-auth",
-            f"--peer-cert-file={pki / 'peer.crt'}",
-            f"--peer-key-file={pki / 'peer.key'}",
-            f"--peer-trusted-ca-file={pki / 'ca.crt'}",
-            "--peer-client-cert-auth",
-            "--listen-metrics-urls=http://127.0.0.1:2381",
-            "--patient-prefix=/registry/leases/",
-        ),
-        # Ready once the member may vote: a learner does not answer apiservers.
-        Probe(url="http://127.0.0.1:2381/readyz"),
-    )
+    flags = [
+        f"--name={settings.node_name}",
+        f"--data-dir={layout.etcd}",
+        f"--listen-client-urls={local}" + ("" if settings.node_ip == "127.0.0.1" else f",{client}"),
+        f"--advertise-client-urls={client}",
+        f"--listen-peer-urls={peer}",
+        f"--initial-advertise-peer-urls={peer}",
+        f"--peer-hosts-file={layout.kubeconfigs / APISERVERS}",
+        f"--initial-cluster={','.join(f'{name}={url}' for name, url in founders.items())}",
+        f"--initial-cluster-state={'existing' if settings.store_peers else 'new'}",
+        f"--cert-file={pki / 'server.crt'}",
+        f"--key-file={pki / 'server.key'}",
+        f"--trusted-ca-file={pki / 'ca.crt'}",
+        "--client-cert-auth",
+        f"--peer-cert-file={pki / 'peer.crt'}",
+        f"--peer-key-file={pki / 'peer.key'}",
+        f"--peer-trusted-ca-file={pki / 'ca.crt'}",
+        "--peer-client-cert-auth",
+        "--listen-metrics-urls=http://127.0.0.1:2381",
+        "--patient-prefix=/registry/leases/",
+    ]
+    # Ready once the member may vote: a learner does not answer apiservers.
+    return Process("etcd", service("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz"))
 
 
 def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
@@ -110,88 +115,75 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
     etcd_servers = settings.etcd_servers or (f"unix://{layout.store_socket}", *settings.store_members)
     store = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
     store_ca, store_certificate, store_key = OUTSIDE_STORE if settings.etcd_certificates else store
-    return Process(
-        "apiserver",
-        service(
-            "apiserver",
-            f"--advertise-address={settings.node_ip}",
-            f"--bind-address={settings.everywhere}",
-            f"--secure-port={ports.apiserver}",
-            f"--etcd-servers={','.join(etcd_servers)}",
-            *([] if settings.etcd_servers else ["--etcd-follow-members"]),
-            f"--etcd-cafile={pki / store_ca}",
-            f"--etcd-certfile={pki / store_certificate}",
-            f"--etcd-keyfile={pki / store_key}",
-            f"--encryption-provider-config={pki / ENCRYPTION}",
-            "--encryption-provider-config-automatic-reload=true",
-            *_certificate(pki / "apiserver"),
-            f"--client-ca-file={pki / 'ca.crt'}",
-            f"--service-cluster-ip-range={settings.service_cidr}",
-            f"--service-account-issuer=https://kubernetes.default.svc.{settings.cluster_domain}",
-            f"--service-account-key-file={pki / 'sa.pub'}",
-            f"--service-account-signing-key-file={pki / 'sa.key'}",
-            f"--kubelet-client-certificate={pki / 'apiserver-kubelet-client.crt'}",
-            f"--kubelet-client-key={pki / 'apiserver-kubelet-client.key'}",
-            f"--kubelet-certificate-authority={pki / 'kubelet-ca.crt'}",
-            "--kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname",
-            f"--requestheader-client-ca-file={pki / 'front-proxy-ca.crt'}",
-            "--requestheader-allowed-names=front-proxy-client",
-            "--requestheader-extra-headers-prefix=X-Remote-Extra-",
-            "--requestheader-group-headers=X-Remote-Group",
-            "--requestheader-username-headers=X-Remote-User",
-            f"--proxy-client-cert-file={pki / 'front-proxy-client.crt'}",
-            f"--proxy-client-key-file={pki / 'front-proxy-client.key'}",
-            f"--log-dir={layout.logs}",
-            *([f"--etcd-compaction-interval={settings.history:g}s"] if settings.history else []),
-            *([] if "apiserver.authorization-config" in settings.extra_config else ["--authorization-mode=Node,RBAC"]),
-            "--allow-privileged=true",
-            "--most-workers=0",
-            "--enable-bootstrap-token-auth=true",
-        ),
-        Probe(url=f"https://127.0.0.1:{ports.apiserver}/readyz", ca=pki / "ca.crt"),
-        needs=() if settings.etcd_servers else ("etcd",),
-    )
+    flags = [
+        f"--advertise-address={settings.node_ip}",
+        f"--bind-address={settings.everywhere}",
+        f"--secure-port={ports.apiserver}",
+        f"--etcd-servers={','.join(etcd_servers)}",
+        *([] if settings.etcd_servers else ["--etcd-follow-members"]),
+        f"--etcd-cafile={pki / store_ca}",
+        f"--etcd-certfile={pki / store_certificate}",
+        f"--etcd-keyfile={pki / store_key}",
+        f"--encryption-provider-config={pki / ENCRYPTION}",
+        "--encryption-provider-config-automatic-reload=true",
+        *_certificate(pki / "apiserver"),
+        f"--client-ca-file={pki / 'ca.crt'}",
+        f"--service-cluster-ip-range={settings.service_cidr}",
+        f"--service-account-issuer=https://kubernetes.default.svc.{settings.cluster_domain}",
+        f"--service-account-key-file={pki / 'sa.pub'}",
+        f"--service-account-signing-key-file={pki / 'sa.key'}",
+        f"--kubelet-client-certificate={pki / 'apiserver-kubelet-client.crt'}",
+        f"--kubelet-client-key={pki / 'apiserver-kubelet-client.key'}",
+        f"--kubelet-certificate-authority={pki / 'kubelet-ca.crt'}",
+        "--kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname",
+        f"--requestheader-client-ca-file={pki / 'front-proxy-ca.crt'}",
+        "--requestheader-allowed-names=front-proxy-client",
+        "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+        "--requestheader-group-headers=X-Remote-Group",
+        "--requestheader-username-headers=X-Remote-User",
+        f"--proxy-client-cert-file={pki / 'front-proxy-client.crt'}",
+        f"--proxy-client-key-file={pki / 'front-proxy-client.key'}",
+        f"--log-dir={layout.logs}",
+        *([f"--etcd-compaction-interval={settings.history:g}s"] if settings.history else []),
+        *([] if "apiserver.authorization-config" in settings.extra_config else ["--authorization-mode=Node,RBAC"]),
+        "--allow-privileged=true",
+        "--most-workers=0",
+        "--enable-bootstrap-token-auth=true",
+    ]
+    probe = Probe(url=f"https://127.0.0.1:{ports.apiserver}/readyz", ca=pki / "ca.crt")
+    return _ours("apiserver", flags, probe, needs=() if settings.etcd_servers else ("etcd",))
 
 
 def controller_manager(settings: ClusterSettings, layout: Layout) -> Process:
     pki, port = layout.pki, settings.ports.controller_manager
     off = ["-load-balancer-controller"] if "load-balancer" in settings.disabled_addons else []
     controllers = ["*", "bootstrap-signer-controller", "token-cleaner-controller", *off]
-    return Process(
-        "controller_manager",
-        service(
-            "controller_manager",
-            *_led(settings, layout, "controller-manager.conf", port),
-            f"--cluster-cidr={settings.pod_cidr}",
-            f"--service-cluster-ip-range={settings.service_cidr}",
-            f"--node-cidr-mask-size-ipv4={settings.node_cidr_mask}",
-            f"--node-cidr-mask-size-ipv6={settings.node_cidr_mask_ipv6}",
-            "--allocate-node-cidrs=true",
-            "--use-service-account-credentials=true",
-            f"--controllers={','.join(controllers)}",
-            *([f"--load-balancer-pool={','.join(settings.load_balancer_pool)}"] if settings.load_balancer_pool else []),
-            *([] if settings.classic_tokens else ["--classic-tokens=false"]),
-            f"--root-ca-file={pki / 'ca.crt'}",
-            f"--service-account-private-key-file={pki / 'sa.key'}",
-            *(
-                f"--cluster-signing-{signer}-{kind}-file={pki / authority}.{ending}"
-                for signer, authority in SIGNERS.items()
-                for kind, ending in (("cert", "crt"), ("key", "key"))
-            ),
+    flags = [
+        *_led(settings, layout, "controller-manager.conf", port),
+        f"--cluster-cidr={settings.pod_cidr}",
+        f"--service-cluster-ip-range={settings.service_cidr}",
+        f"--node-cidr-mask-size-ipv4={settings.node_cidr_mask}",
+        f"--node-cidr-mask-size-ipv6={settings.node_cidr_mask_ipv6}",
+        "--allocate-node-cidrs=true",
+        "--use-service-account-credentials=true",
+        f"--controllers={','.join(controllers)}",
+        *([f"--load-balancer-pool={','.join(settings.load_balancer_pool)}"] if settings.load_balancer_pool else []),
+        *([] if settings.classic_tokens else ["--classic-tokens=false"]),
+        f"--root-ca-file={pki / 'ca.crt'}",
+        f"--service-account-private-key-file={pki / 'sa.key'}",
+        *(
+            f"--cluster-signing-{signer}-{kind}-file={pki / authority}.{ending}"
+            for signer, authority in SIGNERS.items()
+            for kind, ending in (("cert", "crt"), ("key", "key"))
         ),
-        Probe(url=f"https://127.0.0.1:{port}/healthz"),
-        needs=("apiserver",),
-    )
+    ]
+    return _ours("controller_manager", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
 
 
 def scheduler(settings: ClusterSettings, layout: Layout) -> Process:
     port = settings.ports.scheduler
-    return Process(
-        "scheduler",
-        service("scheduler", *_led(settings, layout, "scheduler.conf", port)),
-        Probe(url=f"https://127.0.0.1:{port}/healthz"),
-        needs=("apiserver",),
-    )
+    flags = _led(settings, layout, "scheduler.conf", port)
+    return _ours("scheduler", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
 
 
 def _led(settings: ClusterSettings, layout: Layout, file: str, port: int) -> tuple[str, ...]:
@@ -227,24 +219,19 @@ def cri_shim(settings: ClusterSettings, layout: Layout) -> Process:
         f"--docker=unix://{settings.docker_socket}" if on_docker else f"--containerd=unix://{layout.containerd_socket}"
     )
     mirrors = ",".join(f"{registry}={url}" for registry, url in sorted(settings.registry_mirrors.items()))
-    return Process(
-        "cri_shim",
-        service(
-            "cri_shim",
-            f"--listen=unix://{layout.cri_socket}",
-            below,
-            f"--root={layout.shim}",
-            f"--state={layout.run / 'cri-shim'}",
-            f"--cni-conf-dir={layout.cni_configuration}",
-            f"--cni-bin-dir={cni_folder()}",
-            *([f"--registry-mirrors={mirrors}"] if mirrors else []),
-            f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
-            f"--kubelet-certificate-authority={layout.pki / 'kubelet-ca.crt'}",
-            f"--hostname-override={settings.node_name}",
-        ),
-        Probe(socket=layout.cri_socket),
-        needs=() if on_docker else ("containerd",),
-    )
+    flags = [
+        f"--listen=unix://{layout.cri_socket}",
+        below,
+        f"--root={layout.shim}",
+        f"--state={layout.run / 'cri-shim'}",
+        f"--cni-conf-dir={layout.cni_configuration}",
+        f"--cni-bin-dir={cni_folder()}",
+        *([f"--registry-mirrors={mirrors}"] if mirrors else []),
+        f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
+        f"--kubelet-certificate-authority={layout.pki / 'kubelet-ca.crt'}",
+        f"--hostname-override={settings.node_name}",
+    ]
+    return _ours("cri_shim", flags, Probe(socket=layout.cri_socket), needs=() if on_docker else ("containerd",))
 
 
 def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
@@ -281,12 +268,8 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
             flags.append("--node-lease-duration-seconds=80")
     if labels:
         flags.append(f"--node-labels={labels}")
-    return Process(
-        "kubelet",
-        service("kubelet", *flags),
-        Probe(url="http://127.0.0.1:10248/healthz"),
-        needs=(runtime, *(("apiserver",) if settings.role == "control-plane" else ())),
-    )
+    probe = Probe(url="http://127.0.0.1:10248/healthz")
+    return _ours("kubelet", flags, probe, needs=(runtime, *_own_apiserver(settings)))
 
 
 def kube_proxy(settings: ClusterSettings, layout: Layout) -> Process:
@@ -294,44 +277,35 @@ def kube_proxy(settings: ClusterSettings, layout: Layout) -> Process:
     if settings.role == "worker":
         serving = layout.kubelet / "pki" / "kubelet"
     secure = (f"--secure-metrics-address={authority(settings.node_ip, port)}", *_certificate(serving))
-    return Process(
-        "kube_proxy",
-        service(
-            "kube_proxy",
-            f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
-            f"--hostname-override={settings.node_name}",
-            f"--cluster-cidr={settings.pod_cidr}",
-            # Each transaction only contains changes, so there is no need to collect them for a second.
-            "--nftables-min-sync-period=200ms",
-            f"--network-policy-socket={layout.policy_socket}",
-            f"--apiservers-file={layout.kubeconfigs / APISERVERS}",
-            f"--metrics-bind-address=127.0.0.1:{port}",
-            *(secure if settings.metrics == "pods" else ()),
-            f"--healthz-bind-address={authority(settings.everywhere, settings.ports.proxy_health)}",
-            *([f"--http-proxy-dir={layout.http_proxy}"] if settings.pods else []),
-        ),
-        Probe(url=f"http://127.0.0.1:{settings.ports.proxy_health}/livez"),
-        needs=("apiserver",) if settings.role == "control-plane" else (),
-    )
+    flags = [
+        f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
+        f"--hostname-override={settings.node_name}",
+        f"--cluster-cidr={settings.pod_cidr}",
+        # Each transaction only contains changes, so there is no need to collect them for a second.
+        "--nftables-min-sync-period=200ms",
+        f"--network-policy-socket={layout.policy_socket}",
+        f"--apiservers-file={layout.kubeconfigs / APISERVERS}",
+        f"--metrics-bind-address=127.0.0.1:{port}",
+        *(secure if settings.metrics == "pods" else ()),
+        f"--healthz-bind-address={authority(settings.everywhere, settings.ports.proxy_health)}",
+        *([f"--http-proxy-dir={layout.http_proxy}"] if settings.pods else []),
+    ]
+    probe = Probe(url=f"http://127.0.0.1:{settings.ports.proxy_health}/livez")
+    return _ours("kube_proxy", flags, probe, needs=_own_apiserver(settings))
 
 
 def cluster_dns(settings: ClusterSettings, layout: Layout) -> Process:
     metrics = authority(settings.node_ip, settings.ports.dns_metrics)
-    return Process(
-        "cluster_dns",
-        service(
-            "cluster_dns",
-            f"--kubeconfig={layout.kubeconfigs / 'cluster-dns.conf'}",
-            f"--bind-address={settings.node_ip}",
-            f"--port={settings.ports.dns}",
-            f"--cluster-domain={settings.cluster_domain}",
-            f"--cluster-cidr={settings.pod_cidr}",
-            f"--service-address={settings.dns_ip}",
-            f"--metrics-bind-address={metrics}",
-        ),
-        Probe(url=f"http://{metrics}/ready"),
-        needs=("apiserver",) if settings.role == "control-plane" else (),
-    )
+    flags = [
+        f"--kubeconfig={layout.kubeconfigs / 'cluster-dns.conf'}",
+        f"--bind-address={settings.node_ip}",
+        f"--port={settings.ports.dns}",
+        f"--cluster-domain={settings.cluster_domain}",
+        f"--cluster-cidr={settings.pod_cidr}",
+        f"--service-address={settings.dns_ip}",
+        f"--metrics-bind-address={metrics}",
+    ]
+    return _ours("cluster_dns", flags, Probe(url=f"http://{metrics}/ready"), needs=_own_apiserver(settings))
 
 
 def cni_folder() -> Path:

@@ -52,9 +52,20 @@ async def talk(
     session: Session, path: str, wish: StreamOptions, output: IO[bytes] | None = None, data: IO[bytes] | None = None
 ) -> tuple[int, str]:
     """Returns the exit code and a message about it. `output` and `data` replace this process's own streams."""
+    loop = asyncio.get_running_loop()
     async with opened(session, path, V5, V4) as socket:
         with _single_keys(wish.tty and data is None):
-            return await _Talk(socket, wish, output, data).run()
+            async with asyncio.TaskGroup() as group:
+                if wish.tty:
+                    loop.add_signal_handler(signal.SIGWINCH, lambda: group.create_task(_resize(socket)))
+                    await _resize(socket)
+                typing = group.create_task(_send(socket, data)) if wish.stdin else None
+                try:
+                    return await _receive(socket, output or sys.stdout.buffer)
+                finally:
+                    loop.remove_signal_handler(signal.SIGWINCH)
+                    if typing is not None:
+                        typing.cancel()
 
 
 @contextlib.asynccontextmanager
@@ -83,59 +94,38 @@ async def opened(session: Session, path: str, *protocols: Subprotocol) -> AsyncI
         raise Failure(f"unable to upgrade connection: {error}") from None
 
 
-class _Talk:
-    def __init__(
-        self, socket: ClientConnection, wish: StreamOptions, output: IO[bytes] | None, data: IO[bytes] | None
-    ) -> None:
-        self._socket = socket
-        self._wish = wish
-        self._sinks = {STDOUT: output or sys.stdout.buffer, STDERR: sys.stderr.buffer}
-        self._data = data
-        self._ended: tuple[int, str] | None = None
+async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, str]:
+    sinks = {STDOUT: output, STDERR: sys.stderr.buffer}
+    ended = None
+    try:
+        async for message in socket:
+            channel, data = parse(message)
+            if channel == ERROR:
+                ended = exit_code(json.loads(data))
+            elif (sink := sinks.get(channel)) is not None and data:
+                sink.write(data)
+                sink.flush()
+    except ConnectionClosed as closed:
+        return ended or (1, f"error: the connection ended: {closed}")
+    return ended or (0, "")
 
-    async def run(self) -> tuple[int, str]:
-        loop = asyncio.get_running_loop()
-        async with asyncio.TaskGroup() as group:
-            if self._wish.tty:
-                loop.add_signal_handler(signal.SIGWINCH, lambda: group.create_task(self._resize()))
-                await self._resize()
-            typing = group.create_task(self._send()) if self._wish.stdin else None
-            try:
-                await self._receive()
-            finally:
-                loop.remove_signal_handler(signal.SIGWINCH)
-                if typing is not None:
-                    typing.cancel()
-        return self._ended or (0, "")
 
-    async def _receive(self) -> None:
-        try:
-            async for message in self._socket:
-                channel, data = parse(message)
-                if channel == ERROR:
-                    self._ended = exit_code(json.loads(data))
-                elif (sink := self._sinks.get(channel)) is not None and data:
-                    sink.write(data)
-                    sink.flush()
-        except ConnectionClosed as closed:
-            if self._ended is None:
-                self._ended = (1, f"error: the connection ended: {closed}")
+async def _resize(socket: ClientConnection) -> None:
+    columns, rows = shutil.get_terminal_size()
+    with contextlib.suppress(ConnectionClosed):
+        await socket.send(frame(RESIZE, json.dumps({"Width": columns, "Height": rows}).encode()))
 
-    async def _resize(self) -> None:
-        columns, rows = shutil.get_terminal_size()
-        with contextlib.suppress(ConnectionClosed):
-            await self._socket.send(frame(RESIZE, json.dumps({"Width": columns, "Height": rows}).encode()))
 
-    async def _send(self) -> None:
-        with contextlib.suppress(ConnectionClosed):
-            if self._data is not None:
-                while chunk := await asyncio.to_thread(self._data.read, _CHUNK):
-                    await self._socket.send(frame(STDIN, chunk))
-            else:
-                async for keys in _typed():
-                    await self._socket.send(frame(STDIN, keys))
-            if self._socket.subprotocol == V5:
-                await self._socket.send(END_OF_INPUT)
+async def _send(socket: ClientConnection, data: IO[bytes] | None) -> None:
+    with contextlib.suppress(ConnectionClosed):
+        if data is not None:
+            while chunk := await asyncio.to_thread(data.read, _CHUNK):
+                await socket.send(frame(STDIN, chunk))
+        else:
+            async for keys in _typed():
+                await socket.send(frame(STDIN, keys))
+        if socket.subprotocol == V5:
+            await socket.send(END_OF_INPUT)
 
 
 def frame(channel: int, data: bytes) -> bytes:

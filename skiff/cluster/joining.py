@@ -7,7 +7,6 @@ Nothing secret is sent before both checks have passed. After that, every connect
 """
 
 import base64
-import binascii
 import dataclasses
 import hmac
 import re
@@ -108,7 +107,7 @@ def authority_of(config_map: dict[str, Any], invited: Invitation) -> bytes:
         document = yaml.safe_load(config_map["data"][CONTENT])
         encoded = document["clusters"][0]["cluster"]["certificate-authority-data"]
         shown = x509.load_pem_x509_certificates(base64.b64decode(encoded, validate=True))
-    except (KeyError, IndexError, TypeError, ValueError, binascii.Error, yaml.YAMLError) as error:
+    except (KeyError, IndexError, TypeError, ValueError, yaml.YAMLError) as error:
         raise SettingsError(f"what {invited.server} shows as cluster-info names no certificate authority") from error
     have = {each.public_bytes(Encoding.PEM): spki_hash(each.public_bytes(Encoding.PEM)) for each in shown}
     vouched = [pem for pem, found in have.items() if hmac.compare_digest(found, invited.ca_hash)]

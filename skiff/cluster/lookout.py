@@ -16,6 +16,7 @@ import hashlib
 import logging
 import ssl
 from contextlib import suppress
+from functools import partial
 from ipaddress import IPv6Address
 from pathlib import Path
 from typing import cast
@@ -111,10 +112,7 @@ class Lookout:
         cluster = await asyncio.to_thread(authority, self._layout.pki / "ca.crt")
         own = self._wanted.server if self._is_master else ""
         loop = asyncio.get_running_loop()
-
-        def ear() -> _Ear:
-            return _Ear(cluster, own, self._heard)
-
+        ear = partial(_Ear, cluster, own, self._heard)
         ears = []
         try:
             port = self._wanted.ports.apiserver if self._is_master else _port_of(self._wanted.server)

@@ -7,7 +7,6 @@ garbage collector deletes this one with it. kubeadm's `--certificate-key` works 
 """
 
 import base64
-import binascii
 import os
 import re
 from collections.abc import Mapping
@@ -91,7 +90,7 @@ def unseal(secret: Mapping[str, Any], key: str, token_id: str) -> SharedKeys:
         found = msgspec.json.decode(plain, type=SharedKeys)
     except InvalidTag:
         raise SettingsError("--certificate-key: it does not open the keys that were stored with this token") from None
-    except (KeyError, ValueError, binascii.Error, msgspec.MsgspecError) as error:
+    except (KeyError, ValueError, msgspec.MsgspecError) as error:
         raise SettingsError(f"Secret {PREFIX}{token_id} holds no keys of a control plane: {error}") from error
     if lacking := [name for name in FILES if name not in found.files]:
         raise SettingsError(f"the stored keys lack {lacking[0]}; `skiff token create --control-plane` stores them anew")

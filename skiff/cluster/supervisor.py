@@ -12,7 +12,7 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import Callable, Coroutine, Iterator, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -101,10 +101,11 @@ class Supervisor:
             try:
                 pid, ended = await self._start(process)
                 if state.pid != pid:
-                    state.argv = list(process.argv)
-                    self._set(state, "starting", pid=pid)
+                    state.pid, state.argv = pid, list(process.argv)
+                    self._set(state, "starting")
             except OSError as error:
-                self._set(state, "backoff", last_exit=f"could not start: {error}")
+                state.last_exit = f"could not start: {error}"
+                self._set(state, "backoff")
                 failures += 1
                 await self._clock.sleep(backoff_seconds(failures))
                 continue
@@ -123,7 +124,8 @@ class Supervisor:
                     reason = f"{reason}: {said}" if said else reason
             failures = 0 if self._clock.monotonic() - began >= HEALTHY_SECONDS else failures + 1
             state.restarts += 1
-            self._set(state, "backoff", pid=0, last_exit=reason)
+            state.pid, state.last_exit = 0, reason
+            self._set(state, "backoff")
             log.warning("%s %s; starting it again in %.2f s", process.name, reason, backoff_seconds(failures))
             await self._clock.sleep(backoff_seconds(failures))
 
@@ -177,21 +179,16 @@ class Supervisor:
             try:
                 if status.is_running(state.pid, state.argv) and not await end_foreign(state.pid, process.stop_seconds):
                     log.warning("%s did not end within %g s, and was killed", process.name, process.stop_seconds)
-                self._set(state, "stopped", pid=0)
+                state.pid = 0
+                self._set(state, "stopped")
             finally:
                 ended[process.name].set()
 
         await asyncio.gather(*map(end, self._processes))
 
-    def _set(
-        self, process: status.ProcessStatus, state: status.State, pid: int | None = None, last_exit: str | None = None
-    ) -> None:
+    def _set(self, process: status.ProcessStatus, state: status.State) -> None:
         if process.state != state:
             process.state, process.since = state, self._clock.now()
-        if pid is not None:
-            process.pid = pid
-        if last_exit is not None:
-            process.last_exit = last_exit
         self._publish()
 
     def _publish(self) -> None:
@@ -281,27 +278,20 @@ async def supervise(layout: Layout, finish: bool) -> None:
             layout.supervisor_pid.unlink(missing_ok=True)
 
 
-@contextlib.contextmanager
-def only_one(layout: Layout) -> Iterator[None]:
-    """Takes a lock, since two supervisors would start each service twice. The kernel frees the lock when this process
-    ends or becomes the next one.
-    """
+def main() -> int:
+    flags = FlagSet("supervisor", "keep the services of a cluster on this host running")
+    flags.string("state-dir", str(DEFAULT_STATE), "folder that holds the cluster's state")
+    flags.boolean("finish", False, "run `skiff up` once the services have started, as after a boot")
+    values = flags.parse(sys.argv[1:])
+    logs.setup("supervisor", 0)
+    layout = Layout.of(Path(values["state-dir"]))
+    # Two supervisors would start each service twice. The kernel frees the lock when this process ends or becomes the
+    # next one.
     with (layout.run / "supervisor.lock").open("w") as lock:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise SystemExit("supervisor: another one looks after this cluster") from None
-        yield
-
-
-def main(arguments: Sequence[str] | None = None) -> int:
-    flags = FlagSet("supervisor", "keep the services of a cluster on this host running")
-    flags.string("state-dir", str(DEFAULT_STATE), "folder that holds the cluster's state")
-    flags.boolean("finish", False, "run `skiff up` once the services have started, as after a boot")
-    values = flags.parse(sys.argv[1:] if arguments is None else list(arguments))
-    logs.setup("supervisor", 0)
-    layout = Layout.of(Path(values["state-dir"]))
-    with only_one(layout):
         asyncio.run(supervise(layout, values["finish"]))
     return 0
 

@@ -47,11 +47,6 @@ class Upgrade:
         earlier = next((python for python in ours if python != sys.executable), sys.executable)
         self._supervisor = [earlier, *status.command_line(launch.supervisor_pid(layout))[1:]]
 
-    @property
-    def is_in_place(self) -> bool:
-        """Whether this version lies where the earlier one was: then there is no way back."""
-        return all(self._before.get(name, command)[0] == command[0] for name, command in self._planned.items())
-
     async def run(self, after: Callable[[str], Awaitable[None]]) -> None:
         """`after` is called with the name of each changed service, and may raise SettingsError.
 
@@ -69,7 +64,8 @@ class Upgrade:
                     await after(name)
                     self._say(f"{name} is changed")
         except SettingsError as error:
-            if self.is_in_place:
+            # If this version lies where the earlier one was, there is no way back.
+            if all(self._before.get(name, command)[0] == command[0] for name, command in self._planned.items()):
                 raise SettingsError(
                     f"{error}\nThis version has overwritten the earlier one. Put that back, and run `skiff upgrade`"
                 ) from error

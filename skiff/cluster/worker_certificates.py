@@ -5,7 +5,6 @@ Also makes sure that the kubelet serves with a certificate from the authority th
 
 import asyncio
 import ssl
-from pathlib import Path
 
 import httpx
 
@@ -21,6 +20,7 @@ from skiff.cluster.addons import KUBELET_SERVING_CA, NODE_AGENT_PREFIX, NODE_AGE
 from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
 
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
+KUBELET_CA_FILE = f"{certificates.KUBELET_CA}.crt"
 BOOTSTRAP = "bootstrap-kubelet.conf"
 APPROVAL_SECONDS = 60.0
 SERVING_PAUSE_SECONDS = 0.5
@@ -58,7 +58,7 @@ async def obtain_agents(client: RestClient, node_name: str, server: str, ca: byt
 def write(layout: Layout, ca: bytes, kubelet_ca: bytes, agents: dict[str, bytes], bootstrap: bytes) -> None:
     """Writes all files that a worker's services read, before they start."""
     write_file(layout.pki / "ca.crt", ca, 0o644)
-    write_file(_kubelet_ca(layout), kubelet_ca, 0o644)
+    write_file(layout.pki / KUBELET_CA_FILE, kubelet_ca, 0o644)
     for file, content in agents.items():
         write_private(layout.kubeconfigs / file, content)
     write_private(layout.kubeconfigs / BOOTSTRAP, bootstrap)
@@ -75,12 +75,12 @@ async def renew(settings: ClusterSettings, layout: Layout, clock: Clock, force: 
         certificates.is_good_kubeconfig(layout.kubeconfigs / each.path, each, settings.server, ca, clock)
         for each in certificates.agent_kubeconfigs(settings.node_name)
     )
-    if are_good and _kubelet_ca(layout).exists() and not force:
+    if are_good and (layout.pki / KUBELET_CA_FILE).exists() and not force:
         return []
     async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff", clock) as client:
         kubelet_ca = await kubelet_authority(client, settings.server)
         agents = await obtain_agents(client, settings.node_name, settings.server, ca, clock)
-    write_file(_kubelet_ca(layout), kubelet_ca, 0o644)
+    write_file(layout.pki / KUBELET_CA_FILE, kubelet_ca, 0o644)
     for file, content in agents.items():
         write_private(layout.kubeconfigs / file, content)
     return sorted(agents)
@@ -88,7 +88,7 @@ async def renew(settings: ClusterSettings, layout: Layout, clock: Clock, force: 
 
 async def serves_verified(settings: ClusterSettings, layout: Layout, clock: Clock, seconds: float) -> bool:
     """Waits until the kubelet serves with a certificate of the cluster; before that, logs and exec are refused."""
-    context = ssl.create_default_context(cafile=str(_kubelet_ca(layout)))
+    context = ssl.create_default_context(cafile=str(layout.pki / KUBELET_CA_FILE))
     end = clock.monotonic() + seconds
     while clock.monotonic() < end:
         try:
@@ -99,7 +99,3 @@ async def serves_verified(settings: ClusterSettings, layout: Layout, clock: Cloc
         except (OSError, TimeoutError):
             await clock.sleep(SERVING_PAUSE_SECONDS)
     return False
-
-
-def _kubelet_ca(layout: Layout) -> Path:
-    return layout.pki / f"{certificates.KUBELET_CA}.crt"

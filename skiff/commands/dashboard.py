@@ -78,7 +78,8 @@ async def lend(client: RestClient, name: str, seconds: int) -> str:
         # Only what has our label: users have accounts of the same names.
         for found in (await client.get(collection, {"labelSelector": LABEL}))["items"]:
             if timestamps.parse_or((found["metadata"].get("annotations") or {}).get(EXPIRES), 0.0) < now:
-                await _remove(client, f"{collection}/{found['metadata']['name']}")
+                with tolerate(404):
+                    await client.delete(f"{collection}/{found['metadata']['name']}")
     expires = timestamps.format(now + seconds)
     metadata = {"name": name, "labels": {LABEL: ""}, "annotations": {EXPIRES: expires}}
     role = {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"}
@@ -91,9 +92,5 @@ async def lend(client: RestClient, name: str, seconds: int) -> str:
 async def take_back(client: RestClient, name: str) -> None:
     """Removes the account and its rights; its token is refused from then on."""
     for collection in (BINDINGS, ACCOUNTS.format(NAMESPACE)):
-        await _remove(client, f"{collection}/{name}")
-
-
-async def _remove(client: RestClient, path: str) -> None:
-    with tolerate(404):
-        await client.delete(path)
+        with tolerate(404):
+            await client.delete(f"{collection}/{name}")

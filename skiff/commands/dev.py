@@ -44,15 +44,11 @@ def dev(nodes: int, command: tuple[str, ...]) -> None:
         except (ClusterError, OSError) as error:
             stop(f"no cluster: {str(error) or type(error).__name__}. {host.last_words()}")
         if command:
-            sys.exit(_run(command, cluster))
+            try:
+                sys.exit(subprocess.call(command, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)}))
+            except OSError as error:
+                stop(f"{command[0]} cannot be run: {error.strerror}", 127)
         progress.say(f"{cluster.server} is ready, with {nodes} node{'s' * (nodes > 1)}. In another shell:")
         lessons = f"{Path(sys.executable).with_name('skiffctl')} learn page  # exercises, and the dashboard"
         click.echo(f"\n  export KUBECONFIG={cluster.kubeconfig}\n  kubectl get nodes\n  {lessons}\n\nCtrl-C ends it.")
         signal.pause()
-
-
-def _run(command: tuple[str, ...], cluster: Cluster) -> int:
-    try:
-        return subprocess.call(command, env={**os.environ, "KUBECONFIG": str(cluster.kubeconfig)})
-    except OSError as error:
-        stop(f"{command[0]} cannot be run: {error.strerror}", 127)

@@ -49,7 +49,8 @@ def remove(layout: Layout, yes: bool) -> None:
     if not _is_there(layout) and not host_files.are_left(layout):
         click.echo(f"There is no cluster in {layout.state}.")
         return
-    _ask(layout, yes)
+    if not yes:
+        _ask(layout)
     wanted, clock = _readable_settings(layout), SystemClock()
     progress = Progress(clock)
     said = asyncio.run(masters.leave(wanted, layout)) if wanted else ""
@@ -84,10 +85,8 @@ def _is_there(layout: Layout) -> bool:
     return layout.settings.exists() or launch.supervisor_pid(layout) != 0
 
 
-def _ask(layout: Layout, yes: bool) -> None:
+def _ask(layout: Layout) -> None:
     """Ends the command unless the user agrees."""
-    if yes:
-        return
     click.echo("This deletes, for good:")
     for line in belongings(layout):
         click.echo(f"  {line}")

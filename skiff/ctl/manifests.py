@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import click
+import httpx
 
 from skiff.ctl.failures import Failure, Failures
 
@@ -66,8 +67,6 @@ def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
         yield "standard input", sys.stdin.read()
         return
     if name.startswith(("http://", "https://")):
-        import httpx
-
         answer = httpx.get(name, follow_redirects=True)
         if answer.status_code != 200:
             raise Failure(f'unable to read URL "{name}", server reported {answer.status_code}')

@@ -161,11 +161,10 @@ class Cluster:
 
         The object need not exist yet. Returns it. Raises AssertionError with its last status after `seconds`.
         """
-        holds = _judge(wish)
         end = time.monotonic() + seconds
         where = namespace or self.namespace
         found = self.get(what, where)
-        while not holds(found):
+        while not _holds(wish, found):
             for check in self._checks:
                 check()
             left = end - time.monotonic()
@@ -359,12 +358,10 @@ def _read(what: str | Path | Obj) -> list[tuple[str, str | Obj]]:
     return [(str(file), file.read_text()) for file in (below if path.is_dir() else [path])]
 
 
-def _judge(wish: str | Callable[[Obj], Any]) -> Callable[[Obj | None], bool]:
-    if not isinstance(wish, str):
-        return lambda obj: obj is not None and bool(wish(obj))
+def _holds(wish: str | Callable[[Obj], Any], obj: Obj | None) -> bool:
     if wish == "deleted":
-        return lambda obj: obj is None
-    return lambda obj: obj is not None and is_met(obj, wish)
+        return obj is None
+    return obj is not None and (is_met(obj, wish) if isinstance(wish, str) else bool(wish(obj)))
 
 
 def is_met(obj: Obj, name: str, value: str = "true") -> bool:

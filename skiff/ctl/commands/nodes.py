@@ -178,10 +178,10 @@ def changed(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[
         if effect and effect not in ("NoSchedule", "PreferNoSchedule", "NoExecute"):
             raise Failure(f"invalid taint effect: {effect}, unsupported taint effect")
         same = [one for one in taints if one["key"] == key and (not effect or one["effect"] == effect)]
+        taints = [one for one in taints if one not in same]
         if away:
             if not same:
                 raise Failure(f'taint "{change.removesuffix("-")}" not found')
-            taints = [one for one in taints if one not in same]
             removed = True
             continue
         if not effect:
@@ -191,7 +191,6 @@ def changed(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[
                 f"node {node['metadata']['name']} already has {key} taint(s) with same effect(s) "
                 "and --overwrite is false"
             )
-        taints = [one for one in taints if one not in same]
         taints.append({"key": key, "effect": effect, **({"value": value} if value else {})})
         added = True
     return taints, "modified" if added and removed else "tainted" if added else "untainted"

@@ -40,16 +40,14 @@ async def tree_command(session: Session, words: tuple[str, ...], every: bool) ->
 async def _top(session: Session, obj: dict[str, Any]) -> dict[str, Any]:
     """The topmost owner."""
     catalog = await session.catalog()
-    while True:
-        owner = next((one for one in obj["metadata"].get("ownerReferences") or () if one.get("controller")), None)
-        if owner is None:
-            return obj
+    while owner := next((one for one in obj["metadata"].get("ownerReferences") or () if one.get("controller")), None):
         type_ = catalog.of_kind(owner["apiVersion"], owner["kind"])
         namespace = obj["metadata"].get("namespace", "") if type_.namespaced else ""
         try:
             obj = await session.client.get(type_.path(namespace, owner["name"]))
         except StatusError:
-            return obj
+            break
+    return obj
 
 
 async def _below(session: Session, namespace: str, every: bool) -> list[dict[str, Any]]:

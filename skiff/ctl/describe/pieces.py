@@ -101,9 +101,10 @@ def events(found: Sequence[dict[str, Any]] | None, now: float) -> list[str]:
     lines = ["Events:", "  Type\tReason\tAge\tFrom\tMessage", "  ----\t------\t----\t----\t-------"]
     for event in sorted(found, key=last_seen):
         age = event_age(event, now)
+        origin = (event.get("source") or {}).get("component") or event.get("reportingComponent") or ""
         part = (event.get("involvedObject") or {}).get("fieldPath")
         message = f"{part}: " * bool(part) + str(event.get("message") or "").strip()
-        lines.append(f"  {event.get('type', '')}\t{event.get('reason', '')}\t{age}\t{origin(event)}\t{message}")
+        lines.append(f"  {event.get('type', '')}\t{event.get('reason', '')}\t{age}\t{origin}\t{message}")
     return lines
 
 
@@ -123,10 +124,6 @@ def event_age(event: Mapping[str, Any], now: float) -> str:
     if count > 1 and first:
         return f"{last} (x{count} over {ages.since(first, now)})"
     return last
-
-
-def origin(event: Mapping[str, Any]) -> str:
-    return str((event.get("source") or {}).get("component") or event.get("reportingComponent") or "")
 
 
 def selector(found: Mapping[str, Any] | None) -> str:

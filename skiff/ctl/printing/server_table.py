@@ -72,9 +72,8 @@ def cell_text(value: Any) -> str:
         return "<none>"
     if isinstance(value, bool):
         return str(value).lower()
-    text = str(value)
-    first, newline, _ = text.partition("\n")
-    return first + "..." if newline else text
+    first, newline, _ = str(value).partition("\n")
+    return first + "..." if newline else first
 
 
 def sorter(path: str) -> Callable[[Any], tuple[int, Any, str]]:

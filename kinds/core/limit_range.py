@@ -27,10 +27,8 @@ def create(obj: Obj, now: str) -> None:
 def default(obj: Obj) -> None:
     for limit in obj.setdefault("spec", {}).get("limits") or ():
         if limit.get("type") == "Container":
-            standard = limit.get("default") or {}
-            request = limit.get("defaultRequest") or {}
-            standard = {**(limit.get("max") or {}), **standard}
-            request = {**(limit.get("min") or {}), **standard, **request}
+            standard = {**(limit.get("max") or {}), **(limit.get("default") or {})}
+            request = {**(limit.get("min") or {}), **standard, **(limit.get("defaultRequest") or {})}
             # Go creates empty maps here, which its encoder omits.
             if standard:
                 limit["default"] = standard

@@ -55,13 +55,9 @@ def validate_finalize(new: Obj, old: Obj) -> Errors:
 
 def validate_status(new: Obj, old: Obj) -> Errors:
     phase = (new.get("status") or {}).get("phase") or ""
-    place = Path("status", "Phase")
-    if not new["metadata"].get("deletionTimestamp"):
-        if phase != "Active":
-            return [invalid(place, phase, "may only be 'Active' if `deletionTimestamp` is empty")]
-    elif phase != "Terminating":
-        return [invalid(place, phase, "may only be 'Terminating' if `deletionTimestamp` is not empty")]
-    return []
+    wanted, state = ("Terminating", "not empty") if new["metadata"].get("deletionTimestamp") else ("Active", "empty")
+    if phase != wanted:
+        yield invalid(Path("status", "Phase"), phase, f"may only be '{wanted}' if `deletionTimestamp` is {state}")
 
 
 NAMESPACE = Kind(

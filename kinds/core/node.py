@@ -146,12 +146,9 @@ def row(obj: Obj, now: float) -> Cells:
 
 def roles(obj: Obj) -> list[str]:
     """A node's roles, from both kinds of label."""
-    found = set()
-    for key, value in ((obj.get("metadata") or {}).get("labels") or {}).items():
-        if key.startswith(ROLE_PREFIX):
-            found.add(key.removeprefix(ROLE_PREFIX))
-        elif key == "kubernetes.io/role":
-            found.add(value)
+    labels = (obj.get("metadata") or {}).get("labels") or {}
+    found = {key.removeprefix(ROLE_PREFIX) for key in labels if key.startswith(ROLE_PREFIX)}
+    found.add(labels.get("kubernetes.io/role", ""))
     return sorted(found - {""})
 
 

@@ -32,13 +32,12 @@ def normalize_data_sources(claim: Obj, old: Obj | None = None) -> None:
         del spec["dataSourceRef"]  # sources in other namespaces are off by default
     source, reference = spec.get("dataSource"), spec.get("dataSourceRef")
     has_one = before.get("dataSource") is not None or before.get("dataSourceRef") is not None
-    if source is not None and reference is None and not has_one:
-        kind = (source.get("apiGroup") or "", source.get("kind"))
-        if kind not in {("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot")}:
-            spec.pop("dataSource")
-            return
     if source is not None and reference is None:
-        spec["dataSourceRef"] = dict(source)
+        kind = (source.get("apiGroup") or "", source.get("kind"))
+        if has_one or kind in {("", "PersistentVolumeClaim"), ("snapshot.storage.k8s.io", "VolumeSnapshot")}:
+            spec["dataSourceRef"] = dict(source)
+        else:
+            del spec["dataSource"]
     elif reference is not None and source is None and not reference.get("namespace"):
         spec["dataSource"] = dict(reference)
 
@@ -70,21 +69,16 @@ def validate_update(claim: Obj, old: Obj) -> Errors:
         yield forbidden(SPEC.child("resources", "requests", "storage"), "field can not be less than status.capacity")
     new_spec, old_spec = claim.get("spec") or {}, old.get("spec") or {}
     yield from immutable(new_spec.get("volumeMode"), old_spec.get("volumeMode"), Path("volumeMode"))
-    yield from _attributes_class(new_spec, old)
+    attributes = new_spec.get("volumeAttributesClassName")
+    is_removed = not attributes and attributes != old_spec.get("volumeAttributesClassName")
+    if is_removed and (old.get("status") or {}).get("currentVolumeAttributesClassName") is not None:
+        what = "nil" if attributes is None else "empty string"
+        detail = f"update to {what} is forbidden when status.currentVolumeAttributesClassName is not nil"
+        yield forbidden(SPEC.child("volumeAttributesClassName"), detail)
 
 
 def _requests(spec: Obj) -> Obj:
     return (spec.get("resources") or {}).get("requests") or {}
-
-
-def _attributes_class(spec: Obj, old: Obj) -> Errors:
-    name = spec.get("volumeAttributesClassName")
-    unchanged = name == (old.get("spec") or {}).get("volumeAttributesClassName")
-    if unchanged or (old.get("status") or {}).get("currentVolumeAttributesClassName") is None or name:
-        return []
-    what = "nil" if name is None else "empty string"
-    detail = f"update to {what} is forbidden when status.currentVolumeAttributesClassName is not nil"
-    return [forbidden(SPEC.child("volumeAttributesClassName"), detail)]
 
 
 def validate_status(claim: Obj, old: Obj) -> Errors:

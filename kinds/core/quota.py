@@ -120,32 +120,20 @@ def _of_resources(wanted: Amounts, bounds: Amounts) -> Amounts:
     used: Amounts = {"pods": ONE}
     for name, amount in wanted.items():
         if name in COMPUTE or name.startswith("hugepages-"):
-            used[name] = amount
-            used[f"requests.{name}"] = amount
+            used[name] = used[f"requests.{name}"] = amount
         elif "/" in name:
             used[f"requests.{name}"] = amount
-    for name in COMPUTE:
-        if name in bounds:
-            used[f"limits.{name}"] = bounds[name]
-    return used
+    return used | {f"limits.{name}": bounds[name] for name in COMPUTE if name in bounds}
 
 
 def _of_service(service: Obj) -> Amounts:
     spec = service.get("spec") or {}
-    ports, node_ports, balancers = spec.get("ports") or (), 0, 0
-    if spec.get("type") == "NodePort":
-        node_ports = len(ports)
-    elif spec.get("type") == "LoadBalancer":
-        balancers = 1
-        if spec.get("allocateLoadBalancerNodePorts") is False:
-            node_ports = sum(1 for port in ports if port.get("nodePort"))
-        else:
-            node_ports = len(ports)
-    return {
-        "services": ONE,
-        "services.nodeports": Quantity.of(node_ports),
-        "services.loadbalancers": Quantity.of(balancers),
-    }
+    is_balancer = spec.get("type") == "LoadBalancer"
+    ports = (spec.get("ports") or ()) if is_balancer or spec.get("type") == "NodePort" else ()
+    if is_balancer and spec.get("allocateLoadBalancerNodePorts") is False:
+        ports = [port for port in ports if port.get("nodePort")]
+    balancers = ONE if is_balancer else ZERO
+    return {"services": ONE, "services.nodeports": Quantity.of(len(ports)), "services.loadbalancers": balancers}
 
 
 def _of_claim(claim: Obj) -> Amounts:

@@ -17,6 +17,7 @@ SCOPES = frozenset(
 
 _POD_AMOUNTS = frozenset({"pods", "cpu", "memory", "limits.cpu", "limits.memory", "requests.cpu", "requests.memory"})
 _CLAIM_AMOUNTS = frozenset({"persistentvolumeclaims", "requests.storage"})
+_MISAPPLIED = "unsupported scope applied to resource"
 _EXISTS_ONLY = frozenset({"BestEffort", "NotBestEffort", "Terminating", "NotTerminating", "CrossNamespacePodAffinity"})
 
 
@@ -34,11 +35,7 @@ def _spec(spec: Obj, path: Path) -> Errors:
     for scope in scopes:
         if scope not in SCOPES:
             yield invalid(place, scopes, "unsupported scope")
-        yield from [
-            invalid(place, scopes, "unsupported scope applied to resource")
-            for name in standard
-            if not _covers(scope, name)
-        ]
+        yield from [invalid(place, scopes, _MISAPPLIED) for name in standard if not _covers(scope, name)]
     yield from _conflicts(set(scopes), scopes, place)
     selector = spec.get("scopeSelector")
     if selector is not None:
@@ -57,8 +54,7 @@ def _scope_selector(spec: Obj, selector: Obj, standard: list[str]) -> Errors:
         scope, operator, values = one.get("scopeName") or "", one.get("operator") or "", one.get("values") or []
         if scope not in SCOPES:
             yield invalid(place.child("scopeName"), scope, "unsupported scope")
-        detail = "unsupported scope applied to resource"
-        yield from [invalid(place, selector, detail) for name in standard if not _covers(scope, name)]
+        yield from [invalid(place, selector, _MISAPPLIED) for name in standard if not _covers(scope, name)]
         if scope in _EXISTS_ONLY and operator != "Exists":
             yield invalid(place.child("operator"), operator, f"must be 'Exists' for the scope {scope}")
         if operator in {"In", "NotIn"}:

@@ -31,9 +31,8 @@ def merge_string_data(obj: Obj) -> None:
     """Moves a Secret's `stringData` into `data`; for the same key, `stringData` counts."""
     plain = obj.pop("stringData", None)
     if plain:
-        data = obj["data"] = dict(obj.get("data") or {})
-        for key, text in plain.items():
-            data[key] = base64.b64encode(text.encode()).decode()
+        encoded = {key: base64.b64encode(text.encode()).decode() for key, text in plain.items()}
+        obj["data"] = (obj.get("data") or {}) | encoded
 
 
 def decoded_size(text: str) -> int:

@@ -27,14 +27,11 @@ def _rule(rule: Obj, path: Path) -> Errors:
 
 def _path(one: Obj, path: Path) -> Errors:
     kind, text, where = one.get("pathType"), one.get("path") or "", path.child("path")
-    if kind == "ImplementationSpecific":
-        if text and not text.startswith("/"):
-            yield invalid(where, text, "must be an absolute path")
-        return
-    if kind not in {"Exact", "Prefix"}:
-        return
-    if not text.startswith("/"):
+    is_strict = kind in {"Exact", "Prefix"}
+    if (is_strict or (kind == "ImplementationSpecific" and text)) and not text.startswith("/"):
         yield invalid(where, text, "must be an absolute path")
+    if not is_strict:
+        return
     for mark in ("//", "/./", "/../", "%2f", "%2F"):
         if mark in text:
             yield invalid(where, text, f"must not contain '{mark}'")
@@ -61,16 +58,12 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
 
 def row(obj: Obj, now: float) -> Cells:
     spec = obj.get("spec") or {}
-    rules = spec.get("rules") or ()
-    hosts: list[str] = []
-    more = False
-    for rule in rules:
-        more = more or len(hosts) == 3
-        if not more and rule.get("host"):
-            hosts.append(rule["host"])
-    shown = ",".join(hosts) or "*"
+    rules = spec.get("rules") or []
+    named = [index for index, rule in enumerate(rules) if rule.get("host")][:3]
+    more = len(named) == 3 and named[-1] < len(rules) - 1
+    shown = ",".join(rules[index]["host"] for index in named) or "*"
     return [
-        f"{shown} + {len(rules) - 3} more..." if more and hosts else shown,
+        f"{shown} + {len(rules) - 3} more..." if more else shown,
         balancer_addresses(obj.get("status") or {}),
         "80, 443" if spec.get("tls") else "80",
     ]

@@ -43,10 +43,6 @@ def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
     return str(marked[0]["name"]) if marked else ""
 
 
-def row(obj: Obj, now: float) -> Cells:
-    return [marked_name(obj, *DEFAULT_MARKS)]
-
-
 def mark_one(rows: Sequence[tuple[Obj, Cells]]) -> None:
     """Only the newest default has an effect."""
     chosen = newest_default((obj for obj, _ in rows), *DEFAULT_MARKS)
@@ -67,7 +63,7 @@ STORAGE_CLASS = Kind(
         "AllowVolumeExpansion|string||0|StorageClass.allowVolumeExpansion|allowVolumeExpansion=false",
         AGE,
     ),
-    row=row,
+    row=lambda obj, now: [marked_name(obj, *DEFAULT_MARKS)],
     settle_rows=mark_one,
     returned_when_deleted=True,
 )

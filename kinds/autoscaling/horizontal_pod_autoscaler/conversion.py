@@ -114,8 +114,7 @@ def _assembled(obj: Obj, spec: Obj, status: Obj, notes: dict[str, str]) -> Obj:
     result = dict(obj)
     if "spec" in obj:
         result["spec"] = spec
-    if "status" in obj or status:
-        result["status"] = status
+    result["status"] = status
     metadata = dict(obj.get("metadata") or {})
     kept = {key: value for key, value in (metadata.get("annotations") or {}).items() if key not in _ROUND_TRIP}
     metadata["annotations"] = kept | notes

@@ -57,11 +57,7 @@ _PARTS = {"MetricSpec": _metric}
 _SPEC_RULES = TypeRules("autoscaling.v2.HorizontalPodAutoscalerSpec", _PARTS)
 
 
-def autoscaler(obj: Obj) -> Errors:
-    return autoscaler_update(obj, {})
-
-
-def autoscaler_update(obj: Obj, old: Obj) -> Errors:
+def validate(obj: Obj, old: Obj) -> Errors:
     spec = obj.get("spec") or {}
     target, before = spec.get("scaleTargetRef") or {}, (old.get("spec") or {}).get("scaleTargetRef") or {}
     known = before and all(target.get(field) == before.get(field) for field in ("apiVersion", "kind"))
@@ -132,7 +128,7 @@ HORIZONTAL_POD_AUTOSCALER = Kind(
     "autoscaling/v1 horizontalpodautoscalers HorizontalPodAutoscaler n all short=hpa cat=all "
     "status:status stored=autoscaling/v2",
     defaults=horizontal_pod_autoscaler,
-    rules=Rules(parts=_PARTS, create=autoscaler, update=autoscaler_update, create_on_update=False),
+    rules=Rules(parts=_PARTS, create=lambda obj: validate(obj, {}), update=validate, create_on_update=False),
     columns=(
         NAME,
         "Reference|string||0|HorizontalPodAutoscalerSpec.scaleTargetRef",

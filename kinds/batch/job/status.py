@@ -110,13 +110,11 @@ def _indexes(now: _State, was: _State) -> Errors:
 
 
 def _readable(text: str, completions: int | None, path: Path, field: str) -> Errors:
-    if completions is None:
-        return []
     try:
-        count_indexes(text, completions)
+        if completions is not None:
+            count_indexes(text, completions)
     except ValueError as wrong:
-        return [invalid(path, text, f"error parsing {field}: {wrong}")]
-    return []
+        yield invalid(path, text, f"error parsing {field}: {wrong}")
 
 
 def _finished(now: _State, was: _State) -> Errors:

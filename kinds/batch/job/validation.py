@@ -42,12 +42,15 @@ def _generated_selector(spec: Obj, meta: Obj, prefixed: bool) -> Errors:
             yield required(place, f"must be '{value}'")
         elif labels[key] != value:
             yield invalid(place, labels, f"must be '{value}'")
-    try:
-        matches = from_label_selector(spec["selector"]).matches(wanted)
-    except ValueError:
-        return
-    if not matches:
+    if _misses(spec["selector"], wanted):
         yield invalid(SPEC.child("selector"), spec["selector"], "`selector` not auto-generated")
+
+
+def _misses(selector: Obj | None, labels: Obj) -> bool:
+    try:
+        return not from_label_selector(selector).matches(labels)
+    except ValueError:
+        return False
 
 
 def _whole_spec(spec: Obj) -> Errors:
@@ -58,11 +61,7 @@ def _whole_spec(spec: Obj) -> Errors:
     else:
         yield from label_selector(wanted, SPEC.child("selector"))
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
-    try:
-        matches = from_label_selector(wanted).matches(labels)
-    except ValueError:
-        return
-    if not matches:
+    if _misses(wanted, labels):
         place = SPEC.child("template", "metadata", "labels")
         yield invalid(place, labels or None, "`selector` does not match template `labels`")
 

@@ -42,8 +42,7 @@ def row(pod: Obj, now: float) -> list[Any]:
         reason = "SchedulingGated"
     tally, of_sidecars = _Tally(), _Tally()
     init_reason = _init_state(spec, status, sidecars, tally, of_sidecars)
-    if init_reason is not None:
-        reason = init_reason
+    reason = init_reason or reason
     if init_reason is None or is_true(pod, "Initialized"):
         tally.restarts, tally.last_restart = of_sidecars.restarts, of_sidecars.last_restart
         reason = _running_state(pod, reason, tally)

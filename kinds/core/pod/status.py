@@ -98,7 +98,7 @@ def status_update(pod: Obj, old: Obj) -> Errors:
         if spec.get("nodeName"):
             yield forbidden(place, "may not be set on pods that are already bound to a node")
     yield from immutable(status.get("qosClass") or "", before.get("qosClass") or "", STATUS.child("qosClass"))
-    for field in ("containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"):
+    for field in LISTS:
         yield from _transitions(status.get(field) or (), before.get(field) or (), field, spec)
     claims = {one.get("name") for one in spec.get("resourceClaims") or ()}
     for spot, one in STATUS.each(status, "resourceClaimStatuses"):

@@ -13,14 +13,12 @@ from kinds.podspec.security import APP_ARMOR_PREFIX
 from kinds.podspec.validation import MIRROR, bearer_of, matching_profiles, pod_annotations, pod_spec
 
 ANNOTATIONS = Path("metadata", "annotations")
-UPDATABLE = ",".join(
-    (
-        "`spec.containers[*].image`",
-        "`spec.initContainers[*].image`",
-        "`spec.activeDeadlineSeconds`",
-        "`spec.tolerations` (only additions to existing tolerations)",
-        "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)",
-    )
+UPDATABLE = (
+    "`spec.containers[*].image`,"
+    "`spec.initContainers[*].image`,"
+    "`spec.activeDeadlineSeconds`,"
+    "`spec.tolerations` (only additions to existing tolerations),"
+    "`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)"
 )
 
 
@@ -73,7 +71,11 @@ def update(pod: Obj, old: Obj) -> Errors:
     if wrong and spec.get("activeDeadlineSeconds") is not None:
         return found
     found += _tolerations(spec.get("tolerations") or [], before.get("tolerations") or [])
-    found += _scheduling_gates(spec.get("schedulingGates") or [], before.get("schedulingGates") or [])
+    gates = {gate.get("name") for gate in before.get("schedulingGates") or ()}
+    for place, gate in SPEC.each(spec, "schedulingGates"):
+        if gate.get("name") not in gates:
+            detail = f"only deletion is allowed, but found new scheduling gate '{gate.get('name')}'"
+            found.append(forbidden(place.child("name"), detail))
     if same(spec, before):
         return found
     munged = _with_allowed_changes_undone(spec, before, found)
@@ -107,15 +109,6 @@ def _tolerations(new: Sequence[Obj], known: Sequence[Obj]) -> Errors:
     if not {bare(one) for one in known} <= {bare(one) for one in new}:
         return [forbidden(place, "existing toleration can not be modified except its tolerationSeconds")]
     return placement.tolerations(new, place)
-
-
-def _scheduling_gates(new: Sequence[Obj], known: Sequence[Obj]) -> Errors:
-    before = {gate.get("name") for gate in known}
-    return [
-        forbidden(place.child("name"), f"only deletion is allowed, but found new scheduling gate '{gate.get('name')}'")
-        for place, gate in SPEC.child("schedulingGates").items(new)
-        if gate.get("name") not in before
-    ]
 
 
 def _with_allowed_changes_undone(spec: Obj, before: Obj, found: list[FieldError]) -> Obj:

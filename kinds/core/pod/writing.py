@@ -48,10 +48,8 @@ def update(pod: Obj, old: Obj, now: str) -> None:
 def _confine(pod: Obj) -> list[str]:
     """Converts profile annotations to fields, since kubelets only read the fields. Returns warnings."""
     annotations, spec = (pod.get("metadata") or {}).get("annotations") or {}, pod.get("spec") or {}
-    if (
-        not any(key.startswith(APP_ARMOR_PREFIX) for key in annotations)
-        or (spec.get("os") or {}).get("name") == "windows"
-    ):
+    is_windows = (spec.get("os") or {}).get("name") == "windows"
+    if is_windows or not any(key.startswith(APP_ARMOR_PREFIX) for key in annotations):
         return []
     found = []
     around = (spec.get("securityContext") or {}).get("appArmorProfile")
@@ -132,16 +130,12 @@ def resize_update(pod: Obj, old: Obj, now: str) -> None:
         if [one.get("name") for one in wanted] != [one.get("name") for one in known]:
             return
         if known:
-            merged[field] = [_with_amounts_of(new, one) for new, one in zip(wanted, known, strict=True)]
+            merged[field] = [dict(one) for one in known]
+            for container, new in zip(merged[field], wanted, strict=True):
+                take(container, new, "resources")
+                take(container, new, "resizePolicy")
     take(merged, spec, "resources")
     pod["spec"] = merged
-
-
-def _with_amounts_of(new: Obj, old: Obj) -> Obj:
-    container = dict(old)
-    for field in ("resources", "resizePolicy"):
-        take(container, new, field)
-    return container
 
 
 def as_stored(pod: Obj) -> Obj:

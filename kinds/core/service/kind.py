@@ -26,11 +26,8 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
     spec = obj["spec"]
     kind, external = spec.get("type"), spec.get("externalIPs") or ()
     headless = kind == "ClusterIP" and spec.get("clusterIP") == "None"
-    if "service.kubernetes.io/topology-aware-hints" in (obj["metadata"].get("annotations") or ()):
-        yield (
-            "annotation service.kubernetes.io/topology-aware-hints is deprecated, please use "
-            "service.kubernetes.io/topology-mode instead"
-        )
+    if service_validation.HINTS in (obj["metadata"].get("annotations") or ()):
+        yield f"annotation {service_validation.HINTS} is deprecated, please use {service_validation.MODE} instead"
     if spec.get("clusterIP") not in (None, "", "None"):
         yield from [text for place, one in SPEC.each(spec, "clusterIPs") for text in address(one, place)]
     if headless:

@@ -75,8 +75,7 @@ def shown(service: Obj) -> Obj:
 
 
 def externally_accessible(spec: Obj) -> bool:
-    kind = _type(spec)
-    return kind in {"LoadBalancer", "NodePort"} or (kind == "ClusterIP" and bool(spec.get("externalIPs")))
+    return has_node_ports(spec) or (_type(spec) == "ClusterIP" and bool(spec.get("externalIPs")))
 
 
 def _type(spec: Obj) -> str:
@@ -89,9 +88,8 @@ def has_node_ports(spec: Obj) -> bool:
 
 def needs_node_ports(spec: Obj) -> bool:
     """Whether ports for which the client names no node port get one."""
-    return has_node_ports(spec) and not (
-        _type(spec) == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is False
-    )
+    kind = _type(spec)
+    return kind == "NodePort" or (kind == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is not False)
 
 
 def node_ports(spec: Obj) -> set[int]:

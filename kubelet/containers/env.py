@@ -16,19 +16,17 @@ from kubelet.containers.amounts import millis, of, whole
 from kubelet.containers.facts import ConfigError, ConfigObjects, NodeFacts, ObjectKey
 from kubelet.pod import Amount, Container, EnvSource, FieldRef, FileKeyRef, KeyRef, Pod, ResourceFieldRef
 
-_SUBSCRIPT = re.compile(r"^metadata\.(annotations|labels)\['(.+)'\]$")
+_SUBSCRIPT = re.compile(r"^(metadata\.(?:annotations|labels))\['(.+)'\]$")
 
 
 def field_value(pod: Pod, ref: FieldRef, node: NodeFacts, pod_ips: tuple[str, ...]) -> str:
     path, meta = ref.fieldPath, pod.metadata
-    subscript = _SUBSCRIPT.match(path)
-    if subscript:
-        table = meta.labels if subscript[1] == "labels" else meta.annotations
-        return (table or {}).get(subscript[2], "")
-    if path in ("metadata.annotations", "metadata.labels"):
-        table = meta.labels if path.endswith("labels") else meta.annotations
+    tables = {"metadata.labels": meta.labels or {}, "metadata.annotations": meta.annotations or {}}
+    if subscript := _SUBSCRIPT.match(path):
+        return tables[subscript[1]].get(subscript[2], "")
+    if path in tables:
         # As Go's %q writes them.
-        pairs = sorted((table or {}).items())
+        pairs = sorted(tables[path].items())
         return "\n".join(f"{key}={json.dumps(value, ensure_ascii=False)}" for key, value in pairs)
     ips = node.ips if pod.spec.hostNetwork else pod_ips
     simple = {
@@ -109,14 +107,12 @@ def read_variable(text: str, name: str) -> str:
     text = text.replace("\r\n", "\n")
     position = 0
     while position < len(text):
-        found = _NOTHING.match(text, position)
+        found = _NOTHING.match(text, position) or _ASSIGNMENT.match(text, position) or _EMPTY.match(text, position)
         if found is None:
-            found = _ASSIGNMENT.match(text, position) or _EMPTY.match(text, position)
-            if found is None:
-                line = text.count("\n", 0, position) + 1
-                raise EnvFileError(f"line {line} is not like NAME='value'")
-            if found[1] == name:
-                return found[2] if found.re is _ASSIGNMENT else ""
+            line = text.count("\n", 0, position) + 1
+            raise EnvFileError(f"line {line} is not like NAME='value'")
+        if found.re is not _NOTHING and found[1] == name:
+            return found[2] if found.re is _ASSIGNMENT else ""
         position = found.end()
     return ""
 

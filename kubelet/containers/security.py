@@ -58,9 +58,7 @@ def _selinux(options: SELinuxOptions | None) -> cri.SELinuxOption | None:
 def supplemental_groups(pod: Pod) -> list[int]:
     security = pod.spec.securityContext
     groups = list(security.supplementalGroups or ())
-    if security.fsGroup is not None:
-        groups.append(security.fsGroup)
-    return groups
+    return groups if security.fsGroup is None else [*groups, security.fsGroup]
 
 
 def container_security(
@@ -92,9 +90,7 @@ def container_security(
         out.capabilities.add_capabilities.extend(own.capabilities.add or ())
         out.capabilities.drop_capabilities.extend(own.capabilities.drop or ())
     if (profile := _apparmor_profile(pod, container)) is not None:
-        out.apparmor.CopyFrom(
-            cri.SecurityProfile(profile_type=profile.type, localhost_ref=profile.localhostProfile or "")
-        )
+        out.apparmor.CopyFrom(cri.SecurityProfile(profile_type=profile.type, localhost_ref=profile.localhostProfile))
     if not own.privileged and own.procMount != "Unmasked":
         out.masked_paths.extend(MASKED_PATHS)
         out.readonly_paths.extend(READONLY_PATHS)

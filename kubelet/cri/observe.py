@@ -133,9 +133,7 @@ def _message(status: cri.ContainerStatus) -> str:
         lines = [line.split(" ", 3)[2:] for line in text.splitlines() if line.count(" ") >= 3]
         said = [piece if tag.startswith("P") else f"{piece}\n" for tag, piece in lines[-LOG_MESSAGE_LINES:]]
         own = "".join(said)[-LOG_MESSAGE_LIMIT:]
-    if own and status.message:
-        return f"{status.message}: {own}"
-    return own or status.message
+    return ": ".join(filter(None, (status.message, own)))
 
 
 def _tail(path: Path, limit: int) -> str:

@@ -206,10 +206,7 @@ class PodClaims:
         await asyncio.to_thread(self._book.save)
         found: dict[str, list[Prepared]] = defaultdict(list)
         for driver, claims in _by_driver(missing).items():
-            request = dra.Claims(claims=claims)
-            answer = await self._drivers.find(driver).call("NodePrepareResources", request)
-            _check_answer("NodePrepareResources", claims, answer.claims)
-            for uid, result in answer.claims.items():
+            for uid, result in (await self._call(driver, "NodePrepareResources", claims)).items():
                 found[uid] += [
                     Prepared(list(one.request_names), list(one.cdi_device_ids), driver, one.pool_name, one.device_name)
                     for one in result.devices
@@ -218,6 +215,15 @@ class PodClaims:
             entry.devices, entry.is_prepared = found[entry.uid], True
         if missing:
             await asyncio.to_thread(self._book.save)
+
+    async def _call(self, driver: str, method: str, claims: list[dra.Claim]) -> Any:
+        answers = (await self._drivers.find(driver).call(method, dra.Claims(claims=claims))).claims
+        for claim in claims:
+            if claim.uid not in answers:
+                raise ClaimError(f"{method} skipped ResourceClaim {claim.name}")
+            if error := answers[claim.uid].error:
+                raise ClaimError(f"{method} failed for ResourceClaim {claim.name}: {error}")
+        return answers
 
     def of(self, pod: Pod, container: Container) -> Iterator[tuple[str, PreparedClaim, list[Prepared]]]:
         """The claims that the container uses, and its devices of each.
@@ -274,9 +280,7 @@ class PodClaims:
             for entry in last:
                 entry.is_prepared = False  # if a driver fails, nobody knows
             for driver, claims in _by_driver(last).items():
-                request = dra.Claims(claims=claims)
-                answer = await self._drivers.find(driver).call("NodeUnprepareResources", request)
-                _check_answer("NodeUnprepareResources", claims, answer.claims)
+                await self._call(driver, "NodeUnprepareResources", claims)
         finally:
             self._leaving -= leaving
         for entry in last:
@@ -306,11 +310,3 @@ def _by_driver(entries: Iterable[PreparedClaim]) -> dict[str, list[dra.Claim]]:
         for driver in entry.drivers:
             found[driver].append(dra.Claim(namespace=entry.namespace, uid=entry.uid, name=entry.name))
     return found
-
-
-def _check_answer(method: str, claims: list[dra.Claim], answers: Any) -> None:
-    for claim in claims:
-        if claim.uid not in answers:
-            raise ClaimError(f"{method} skipped ResourceClaim {claim.name}")
-        if error := answers[claim.uid].error:
-            raise ClaimError(f"{method} failed for ResourceClaim {claim.name}: {error}")

@@ -97,16 +97,15 @@ def from_flags(policy: str, reserved: Collection[int], amount: str, folder: Path
         raise ValueError(
             "--cpu-manager-policy: static needs CPUs for the system: give --reserved-cpus, or cpu in --system-reserved"
         )
-    places = {cpu: _place(folder / f"cpu{cpu}", cpu) for cpu in sorted(os.sched_getaffinity(0))}
+    places = {cpu: _place(folder / f"cpu{cpu}") for cpu in sorted(os.sched_getaffinity(0))}
     chosen = set(reserved) or take(places, places, math.ceil(millis(amount) / 1000))
     if not chosen <= places.keys():
         raise ValueError(f"--reserved-cpus: this machine only has {','.join(map(str, places))}")
     return Cpus(places, frozenset(chosen))
 
 
-def _place(folder: Path, cpu: int) -> Place:
+def _place(folder: Path) -> Place:
     node = next((int(link.name.removeprefix("node")) for link in folder.glob("node[0-9]*")), 0)
-    socket, core = (
-        (folder / "topology" / name).read_text() for name in ("physical_package_id", "thread_siblings_list")
-    )
-    return Place(node, int(socket), min(numbers(core)))
+    socket = int((folder / "topology/physical_package_id").read_text())
+    core = min(numbers((folder / "topology/thread_siblings_list").read_text()))
+    return Place(node, socket, core)

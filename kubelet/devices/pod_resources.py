@@ -49,24 +49,13 @@ class PodResources:
                 for node, names in one.devices.items()
                 for name in names
             ]
-            resources = [
-                api.DynamicResource(
-                    claim_name=claim.name,
-                    claim_namespace=claim.namespace,
-                    claim_resources=[
-                        api.ClaimResource(
-                            cdi_devices=[api.CDIDevice(name=name) for name in one.cdi],
-                            driver_name=one.driver,
-                            pool_name=one.pool,
-                            device_name=one.device,
-                        )
-                        for one in chosen
-                    ],
-                )
-                for _, claim, chosen in self._claims.of(pod, container)
-            ]
             cpus = map(int, self._devices.cpus_of(pod.uid, container.name))
-            found.containers.add(name=container.name, devices=devices, cpu_ids=cpus, dynamic_resources=resources)
+            described = found.containers.add(name=container.name, devices=devices, cpu_ids=cpus)
+            for _, claim, chosen in self._claims.of(pod, container):
+                used = described.dynamic_resources.add(claim_name=claim.name, claim_namespace=claim.namespace)
+                for one in chosen:
+                    own = used.claim_resources.add(driver_name=one.driver, pool_name=one.pool, device_name=one.device)
+                    own.cdi_devices.extend(api.CDIDevice(name=name) for name in one.cdi)
         return found
 
 

@@ -130,8 +130,5 @@ def _auth(login: Login) -> cri.AuthConfig:
         except (binascii.Error, UnicodeDecodeError):
             username = password = ""
     return cri.AuthConfig(
-        username=username or "",
-        password=password or "",
-        identity_token=login.identitytoken or "",
-        registry_token=login.registrytoken or "",
+        username=username, password=password, identity_token=login.identitytoken, registry_token=login.registrytoken
     )

@@ -10,7 +10,6 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Annotated, Literal, NamedTuple
-from weakref import WeakValueDictionary
 
 import msgspec
 from msgspec import Meta
@@ -18,6 +17,7 @@ from msgspec import Meta
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durations import parse_duration
+from component_base.locks import Locks
 from component_base.programs import run_program
 from kubeclient.failures import failures
 from kubelet.api import Api
@@ -148,7 +148,7 @@ class NodeCredentials:
         #: By what an answer holds for, the provider, the account and its annotations.
         self._kept: dict[tuple[object, ...], _Kept] = {}
         #: One for each program and image that it is being asked about.
-        self._turns: WeakValueDictionary[tuple[Path, str], asyncio.Lock] = WeakValueDictionary()
+        self._turns = Locks()
 
     async def matching(self, image: str, pod: Pod) -> list[Credential]:
         """Trouble with a file or provider is only logged, as the image may need no credentials."""
@@ -171,9 +171,8 @@ class NodeCredentials:
 
     async def _answer(self, program: Path, about: Provider, image: str, pod: Pod) -> tuple[Logins, Source] | None:
         image = repository("/".join(full_name(image)))
-        turn = self._turns.setdefault((program, image), asyncio.Lock())
         try:
-            async with turn:  # who had to wait finds the answer kept
+            async with self._turns.of((program, image)):  # who had to wait finds the answer kept
                 return await self._ask(program, about, image, pod)
         except failures(ValueError) as error:
             why = str(error) or f"no answer after {PATIENCE:.0f} s"

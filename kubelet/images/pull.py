@@ -158,15 +158,13 @@ class ImagePuller:
         self, image: str, credentials: Sequence[Credential], sandbox: Sandbox
     ) -> Credential | None:
         """The first credentials that the registry accepts; None if there were none to try."""
-        if not credentials:
-            await self._images.pull(image, None, sandbox)
-            return None
         for credential in credentials[:-1]:
             with contextlib.suppress(RuntimeFailure):
                 await self._images.pull(image, credential.auth, sandbox)
                 return credential
-        await self._images.pull(image, credentials[-1].auth, sandbox)
-        return credentials[-1]
+        last = credentials[-1] if credentials else None
+        await self._images.pull(image, last.auth if last else None, sandbox)
+        return last
 
     def forget(self, uid: str) -> None:
         for key in [k for k in self._failed_at if k.startswith(f"{uid}_")]:

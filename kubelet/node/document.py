@@ -146,30 +146,23 @@ def _allocatable(report: NodeReport, capacity: Mapping[str, str]) -> dict[str, s
 
 def _conditions(report: NodeReport, before: Obj, now: float) -> list[Obj]:
     known = {c["type"]: c for c in before.get("conditions") or ()}
-    out = []
+    said = []
     for kind, (bad, good) in _PRESSURES.items():
         pressed = kind in report.pressures
         reason, words = bad if pressed else good
-        out.append(_condition(kind, str(pressed), f"KubeletHas{reason}", f"kubelet has {words}", known, now))
+        said.append((kind, str(pressed), f"KubeletHas{reason}", f"kubelet has {words}"))
     if report.complaints:
         message = f"[{', '.join(report.complaints)}]" if len(report.complaints) > 1 else report.complaints[0]
-        out.append(_condition("Ready", "False", "KubeletNotReady", message, known, now))
+        said.append(("Ready", "False", "KubeletNotReady", message))
     else:
-        out.append(_condition("Ready", "True", "KubeletReady", "kubelet is posting ready status", known, now))
-    return out
-
-
-def _condition(kind: str, status: str, reason: str, message: str, known: Mapping[str, Obj], now: float) -> Obj:
-    old = known.get(kind, {})
-    when = timestamps.format(now)
-    return {
-        "type": kind,
-        "status": status,
-        "lastHeartbeatTime": when,
-        "lastTransitionTime": (old.get("lastTransitionTime") if old.get("status") == status else None) or when,
-        "reason": reason,
-        "message": message,
-    }
+        said.append(("Ready", "True", "KubeletReady", "kubelet is posting ready status"))
+    when, conditions = timestamps.format(now), []
+    for kind, status, reason, message in said:
+        old = known.get(kind, {})
+        since = old.get("lastTransitionTime") if old.get("status") == status else None
+        times = {"lastHeartbeatTime": when, "lastTransitionTime": since or when}
+        conditions.append({"type": kind, "status": status, **times, "reason": reason, "message": message})
+    return conditions
 
 
 def image_list(images: Iterable[tuple[Sequence[str], int]]) -> list[Obj]:

@@ -123,12 +123,12 @@ def _pod_routes(app: FastAPI, agent: Agent) -> None:
 
 
 def _stream_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
-    async def joined(request: Request, url: Callable[[], Awaitable[str]]) -> Response:
+    async def joined(request: Request, url: Callable[[], Awaitable[str]], query: str = "") -> Response:
         upgrade = request.scope.get("extensions", {}).get("skiff.upgrade")
         if upgrade is None:
             raise KubeletError(500, "Upgrade request required")
         try:
-            await join(upgrade, request.method, await url(), request.scope["headers"])
+            await join(upgrade, request.method, await url() + query, request.scope["headers"])
         except OSError as error:
             raise KubeletError(500, f"error dialing backend: {error}") from error
         return Response()
@@ -151,11 +151,7 @@ def _stream_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
         if streams["tty"]:
             streams["stderr"] = False
         wanted = cri.AttachRequest(container_id=seen.id, **streams)
-
-        async def url() -> str:
-            return await agent.runtime.attach_url(wanted) + known
-
-        return await joined(request, url)
+        return await joined(request, lambda: agent.runtime.attach_url(wanted), known)
 
     async def forward(request: Request, namespace: str, pod: str, uid: str = "") -> Response:
         sandbox = _find(agent, namespace, pod, uid).seen.sandbox
@@ -264,10 +260,8 @@ def log_source(worker: PodWorker, container: str, previous: bool) -> ContainerSe
     reason = _waits(worker, container)
     if not reason:
         raise KubeletError(400, f'container "{container}" in pod "{name}" is not available')
-    reason = {"ErrImagePull": "image can't be pulled", "ImagePullBackOff": "trying and failing to pull image"}.get(
-        reason, reason
-    )
-    raise KubeletError(400, f'container "{container}" in pod "{name}" is waiting to start: {reason}')
+    plain = {"ErrImagePull": "image can't be pulled", "ImagePullBackOff": "trying and failing to pull image"}
+    raise KubeletError(400, f'container "{container}" in pod "{name}" is waiting to start: {plain.get(reason, reason)}')
 
 
 def _waits(worker: PodWorker, container: str) -> str:

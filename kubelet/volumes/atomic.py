@@ -5,7 +5,6 @@ through `..data`. An update writes a new folder, replaces `..data` by a rename, 
 therefore sees either the old files or the new ones, never a mixture.
 """
 
-import contextlib
 import os
 import shutil
 import tempfile
@@ -47,8 +46,7 @@ def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int
     for path, file in payload.items():
         _write(folder, path, file, fs_group)
     fresh = target / NEW_DATA
-    with contextlib.suppress(FileNotFoundError):
-        fresh.unlink()
+    fresh.unlink(missing_ok=True)
     fresh.symlink_to(folder.name)
     os.replace(fresh, target / DATA)
     _link_visible(target, payload)
@@ -63,10 +61,9 @@ def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int
 
 def _current(target: Path) -> Path | None:
     try:
-        name = os.readlink(target / DATA)
+        folder = target / os.readlink(target / DATA)
     except OSError:
         return None
-    folder = target / name
     return folder if folder.is_dir() else None
 
 

@@ -198,8 +198,6 @@ def _new_key(kind: str) -> tuple[bytes, bytes]:
 
 
 DAY = 86400.0
-#: (audience, expiration seconds) of a source.
-TokenKey = tuple[str, int]
 
 
 @dataclass(frozen=True, slots=True)
@@ -233,10 +231,11 @@ class TokenStore:
 
     def __init__(self, api: Api, clock: Clock) -> None:
         self._api, self._clock = api, clock
-        self._tokens: dict[tuple[str, TokenKey], _Token] = {}
+        #: By the pod's uid, and the audience and expiration seconds of a source.
+        self._tokens: dict[tuple[str, str, int], _Token] = {}
 
     async def get(self, pod: Pod, source: TokenSource) -> str:
-        key = (pod.uid, (source.audience, source.expirationSeconds))
+        key = (pod.uid, source.audience, source.expirationSeconds)
         known = self._tokens.get(key)
         now = self._clock.now()
         if known is not None and known.issued <= now < known.renew_at:  # not valid yet if the clock was set back
@@ -253,7 +252,7 @@ class TokenStore:
         return str(status["token"])
 
     def renew_at(self, uid: str) -> float:
-        return min((t.renew_at for (owner, _), t in self._tokens.items() if owner == uid), default=math.inf)
+        return min((t.renew_at for (owner, _, _), t in self._tokens.items() if owner == uid), default=math.inf)
 
     def forget(self, uid: str) -> None:
         self._tokens = {key: token for key, token in self._tokens.items() if key[0] != uid}

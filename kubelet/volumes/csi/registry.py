@@ -294,11 +294,8 @@ class VolumeLimits:
         while True:
             self._news.clear()
             now, found = self._clock.monotonic(), {name: self._about.get(name) for name in self._drivers.names()}
-            periods = {
-                name: about.spec.nodeAllocatableUpdatePeriodSeconds
-                for name, about in found.items()
-                if about is not None and about.spec.nodeAllocatableUpdatePeriodSeconds
-            }
+            asked = {name: about.spec.nodeAllocatableUpdatePeriodSeconds for name, about in found.items() if about}
+            periods = {name: seconds for name, seconds in asked.items() if seconds}
             due = {name: min(due.get(name, now + period), now + period) for name, period in periods.items()}
             for name in [name for name, at in due.items() if at <= now]:
                 due[name] = now + periods[name]

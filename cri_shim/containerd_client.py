@@ -210,8 +210,8 @@ class Containerd:
         request = pb.NewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=parent, labels=kept)
         return (await self.call(SNAPSHOTS, "View", request, pb.MountsResponse)).mounts
 
-    async def commit_snapshot(self, name: str, key: str, labels: Mapping[str, str], lease: str) -> None:
-        request = pb.CommitSnapshotRequest(snapshotter=self.snapshotter, name=name, key=key, labels=dict(labels))
+    async def commit_snapshot(self, name: str, key: str, lease: str) -> None:
+        request = pb.CommitSnapshotRequest(snapshotter=self.snapshotter, name=name, key=key)
         await self.call(SNAPSHOTS, "Commit", request, Empty, lease=lease)
 
     async def snapshot_mounts(self, key: str) -> Sequence[pb.Mount]:

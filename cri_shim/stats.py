@@ -96,18 +96,7 @@ class Stats:
             cpu.usage_nano_cores.value = rate
 
     async def sandbox(self, sandbox_id: str) -> cri.PodSandboxStats:
-        return await self._sandbox(self._core.store.sandbox(sandbox_id))
-
-    async def sandboxes(self, chosen: cri.PodSandboxStatsFilter) -> list[cri.PodSandboxStats]:
-        return [
-            await self._sandbox(record)
-            for record in list(self._core.store.sandboxes.values())
-            if record.id in self._core.store.live_sandboxes
-            and record.id.startswith(chosen.id)
-            and views.labels_match(record.pod_config().labels, chosen.label_selector)
-        ]
-
-    async def _sandbox(self, record: SandboxRecord) -> cri.PodSandboxStats:
+        record = self._core.store.sandbox(sandbox_id)
         config = record.pod_config()
         about = cri.PodSandboxAttributes(id=record.id, metadata=config.metadata, labels=config.labels)
         about.annotations.update(config.annotations)
@@ -131,6 +120,15 @@ class Stats:
                     target.tx_bytes.value, target.tx_errors.value = sent, send_errors
         stats.linux.containers.extend(await self.containers(cri.ContainerStatsFilter(pod_sandbox_id=record.id)))
         return stats
+
+    async def sandboxes(self, chosen: cri.PodSandboxStatsFilter) -> list[cri.PodSandboxStats]:
+        return [
+            await self.sandbox(record.id)
+            for record in list(self._core.store.sandboxes.values())
+            if record.id in self._core.store.live_sandboxes
+            and record.id.startswith(chosen.id)
+            and views.labels_match(record.pod_config().labels, chosen.label_selector)
+        ]
 
     async def _network(self, record: SandboxRecord) -> str:
         """Reads /proc of any process in the pod's network, which is faster than entering the network."""

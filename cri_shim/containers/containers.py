@@ -33,10 +33,8 @@ class Containers:
         if config.linux.security_context.privileged and not sandbox.pod_config().linux.security_context.privileged:
             raise RpcError(Code.INVALID_ARGUMENT, "no privileged container allowed in sandbox")
         name = _unique_name(sandbox.id, config)
-        taken = [
-            r.id for r in core.store.containers_of(sandbox.id) if _unique_name(sandbox.id, r.container_config()) == name
-        ]
-        if taken or name in self._reserved:
+        taken = {_unique_name(sandbox.id, one.container_config()) for one in core.store.containers_of(sandbox.id)}
+        if name in taken or name in self._reserved:
             raise RpcError(Code.ALREADY_EXISTS, f'failed to reserve container name "{name}": it is reserved')
         image = await self._images.find(config.image.image)
         if image is None:

@@ -84,10 +84,9 @@ def nanoseconds(text: str) -> int:
 
 class DockerOutput:
     def __init__(self, docker: Docker, record: ContainerRecord) -> None:
-        config = record.container_config()
         self._docker, self._id = docker, record.id
         self._log = LogFile(record.log_path, record.log_own)
-        self._tty = config.tty
+        self._tty = record.container_config().tty
         self._copying: asyncio.Task[None] | None = None
         self._pieces = 0
 

@@ -175,7 +175,7 @@ class ContentStore:
             answer = await self._containerd.call(DIFF, "Apply", request, pb.ApplyResponse, timeout=1800.0, lease=lease)
             if answer.applied.digest != diff_id:
                 raise RpcError(Code.DATA_LOSS, f"layer {layer['digest']} unpacks to another content than {diff_id}")
-            await self._containerd.commit_snapshot(name, key, {}, lease)
+            await self._containerd.commit_snapshot(name, key, lease)
         except RpcError as error:
             await self._containerd.remove_snapshot(key)
             if error.code != Code.ALREADY_EXISTS:

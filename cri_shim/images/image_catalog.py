@@ -141,9 +141,8 @@ class ImageCatalog:
         return digest, document
 
     async def _resolve(self, media_type: str, digest: str) -> tuple[str, Mapping[str, Any], str, int]:
-        known = self._resolved.get(digest)
-        if known is not None:
-            return known
+        if digest in self._resolved:
+            return self._resolved[digest]
         manifest_digest, manifest = await self._manifest(media_type, digest)
         config_digest = manifest["config"]["digest"]
         config = await self._content.read_json(config_digest)

@@ -133,11 +133,10 @@ class ImageLoader:
             entries = json.loads(read(files, "manifest.json"))
             if not isinstance(entries, list):
                 raise ArchiveError("the archive's manifest.json is not a list")
-            found = []
+            images, store = [], self._store_docker
             for entry in entries:
                 tags = entry.get("RepoTags") or ([""] if name else [])  # an image saved by its id has no name
-                found.append(Found(tuple(dict.fromkeys(full_name(tag, name, path) for tag in tags)), entry))
-            images, store = found, self._store_docker
+                images.append(Found(tuple(dict.fromkeys(full_name(tag, name, path) for tag in tags)), entry))
         elif files.has("index.json"):
             images, store = _layout_images(files, path, name, self._architecture), self._store_layout
         else:

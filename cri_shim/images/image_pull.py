@@ -91,25 +91,23 @@ class ImagePuller:
     async def _fetch(self, client: ImageSource, digest: str, size: int, lease: str, limit: asyncio.Semaphore) -> None:
         # containerd allows only one writer per blob, and images often share their largest layers.
         async with limit, self._locks.of(digest):
-            await self._fetch_blob(client, digest, size, lease)
-
-    async def _fetch_blob(self, client: ImageSource, digest: str, size: int, lease: str) -> None:
-        if await self._content.keep(digest, lease):
-            return
-        ref = f"layer-{digest}"
-        for attempt in range(ATTEMPTS):
-            try:
-                offset = await self._content.offset(ref)
-                async with client.blob(digest, offset) as chunks:
-                    await self._content.write(ref, chunks, digest=digest, size=size, lease=lease, offset=offset)
+            if await self._content.keep(digest, lease):
                 return
-            except (RegistryError, RpcError) as error:
-                if isinstance(error, RegistryError) and (error.not_found or error.denied):
-                    raise
-                if isinstance(error, RpcError) and error.code in (Code.FAILED_PRECONDITION, Code.INVALID_ARGUMENT):
-                    # The bytes were wrong, so do not continue from them.
-                    await self._content.abort(ref)
-                    raise RegistryError(f"blob {digest} does not match its digest or size: {error.message}") from error
-                if attempt == ATTEMPTS - 1:
-                    raise
-                await self._content.clock.sleep(0.5 * 2**attempt)
+            ref = f"layer-{digest}"
+            for attempt in range(ATTEMPTS):
+                try:
+                    offset = await self._content.offset(ref)
+                    async with client.blob(digest, offset) as chunks:
+                        await self._content.write(ref, chunks, digest=digest, size=size, lease=lease, offset=offset)
+                    return
+                except (RegistryError, RpcError) as error:
+                    if isinstance(error, RegistryError) and (error.not_found or error.denied):
+                        raise
+                    if isinstance(error, RpcError) and error.code in (Code.FAILED_PRECONDITION, Code.INVALID_ARGUMENT):
+                        # The bytes were wrong, so do not continue from them.
+                        await self._content.abort(ref)
+                        text = f"blob {digest} does not match its digest or size: {error.message}"
+                        raise RegistryError(text) from error
+                    if attempt == ATTEMPTS - 1:
+                        raise
+                    await self._content.clock.sleep(0.5 * 2**attempt)

@@ -45,10 +45,8 @@ def parse_reference(text: str) -> Reference:
     if (digest and not _DIGEST.match(digest)) or text.endswith("@"):
         raise ValueError(f"{complaint}: bad digest")
     tag = ""
-    slash = rest.rfind("/")
-    colon = rest.rfind(":")
-    if colon > slash:
-        rest, tag = rest[:colon], rest[colon + 1 :]
+    if ":" in rest.rpartition("/")[2]:
+        rest, _, tag = rest.rpartition(":")
         if not _TAG.match(tag):
             raise ValueError(f"{complaint}: bad tag")
     first, separator, remainder = rest.partition("/")

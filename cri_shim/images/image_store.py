@@ -54,8 +54,7 @@ class Images:
 async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None) -> AsyncIterator[Images]:
     """`mirrors`: the URL to use for a registry, by its host."""
     channel = Http2Channel(containerd)
-    client = Containerd(channel, NAMESPACE)
     try:
-        yield Images(client, mirrors)
+        yield Images(Containerd(channel, NAMESPACE), mirrors)
     finally:
         await channel.close()

@@ -160,7 +160,9 @@ def container_spec(inputs: ContainerInputs, traits: HostTraits, read_profile: Ca
     process = _process(inputs, caps, traits)
     if confinement := apparmor(context, traits):
         process["apparmorProfile"] = confinement
-    annotations = _annotations("container", inputs.sandbox.id, inputs.sandbox_config, config)
+    annotations = _annotations("container", inputs.sandbox.id, inputs.sandbox_config)
+    annotations["io.kubernetes.cri.container-name"] = config.metadata.name
+    annotations["io.kubernetes.cri.image-name"] = config.image.image
     if inputs.sandbox.pinned:
         # containerd runs all containers of a sandbox under one process of its own, which belongs to the first of them:
         # the pause container. Without one, each container gets its own, since the first may end before the others.
@@ -290,21 +292,15 @@ def _pod_mount(mount: cri.Mount, image_mounts: Mapping[str, str]) -> dict[str, A
     return made if mount.image.image else made | mappings(mount.uidMappings, mount.gidMappings)
 
 
-def _annotations(
-    kind: str, sandbox_id: str, sandbox: cri.PodSandboxConfig, config: cri.ContainerConfig | None = None
-) -> dict[str, str]:
+def _annotations(kind: str, sandbox_id: str, sandbox: cri.PodSandboxConfig) -> dict[str, str]:
     """The annotations that other tools (crictl inspect, monitoring agents) expect from any CRI runtime."""
-    annotations = {
+    return {
         "io.kubernetes.cri.container-type": kind,
         "io.kubernetes.cri.sandbox-id": sandbox_id,
         "io.kubernetes.cri.sandbox-name": sandbox.metadata.name,
         "io.kubernetes.cri.sandbox-namespace": sandbox.metadata.namespace,
         "io.kubernetes.cri.sandbox-uid": sandbox.metadata.uid,
     }
-    if config is not None:
-        annotations["io.kubernetes.cri.container-name"] = config.metadata.name
-        annotations["io.kubernetes.cri.image-name"] = config.image.image
-    return annotations
 
 
 def apply_edits(spec: dict[str, Any], edits: Iterable[Edits]) -> None:

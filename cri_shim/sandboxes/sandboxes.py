@@ -85,7 +85,7 @@ class Sandboxes:
         name = _unique_name(config)
         taken = next((r.id for r in self._core.store.sandboxes.values() if _unique_name(r.pod_config()) == name), None)
         if taken or name in self._reserved:
-            owner = f"{taken}" if taken else "a sandbox that is being made"
+            owner = taken or "a sandbox that is being made"
             raise RpcError(Code.ALREADY_EXISTS, f'failed to reserve sandbox name "{name}": it is reserved for {owner}')
         self._reserved.add(name)
         try:
@@ -139,7 +139,6 @@ class Sandboxes:
         """Removes an incomplete sandbox. If that fails, it stays listed, so that the kubelet tries again."""
         if not record.id:
             return
-        self._core.store.live_sandboxes.discard(record.id)
         try:
             await self._stop(record)
             await self._remove(record)

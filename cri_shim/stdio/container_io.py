@@ -63,9 +63,7 @@ class ContainerIO:
     def prepare(self) -> None:
         """Creates the FIFOs if they do not exist yet, and opens the log."""
         os.makedirs(self._folder, mode=0o700, exist_ok=True)
-        for path in (self.stdin_path, self.stdout_path, self.stderr_path):
-            if path:
-                make_fifo(path)
+        make_fifo(self.stdin_path, self.stdout_path, self.stderr_path)
         self._log.open()
 
     def open(self) -> None:

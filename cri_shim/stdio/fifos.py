@@ -16,9 +16,10 @@ PIPE_SIZE = 256 << 10
 READ_SIZE = 64 << 10
 
 
-def make_fifo(path: str) -> None:
-    with contextlib.suppress(FileExistsError):
-        os.mkfifo(path, 0o600)
+def make_fifo(*paths: str) -> None:
+    for path in filter(None, paths):
+        with contextlib.suppress(FileExistsError):
+            os.mkfifo(path, 0o600)
 
 
 def open_reader(path: str) -> int:
@@ -128,9 +129,7 @@ class ExecStreams:
 
     def make(self) -> None:
         os.makedirs(self.directory, mode=0o700)
-        for path in (self.stdin, self.stdout, self.stderr):
-            if path:
-                make_fifo(path)
+        make_fifo(self.stdin, self.stdout, self.stderr)
 
     def remove(self) -> None:
         shutil.rmtree(self.directory, ignore_errors=True)

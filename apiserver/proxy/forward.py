@@ -69,7 +69,7 @@ async def relay(response: httpx.Response, send: Send, links: Links | None = None
                 sent = piece if page is None else page.feed(piece)
                 await send({"type": "http.response.body", "body": sent, "more_body": True})
     except (httpx.TransportError, zlib.error):
-        pass  # the head is sent already: ending the answer early is the only way left to report the failure
+        return  # the head is sent already: an answer without its end is the only way left to report the failure
     await send({"type": "http.response.body", "body": page.end() if page is not None else b""})
 
 
@@ -84,8 +84,8 @@ def body_of(scope: Scope, receive: Receive) -> AsyncIterator[bytes] | None:
 async def _body(receive: Receive) -> AsyncIterator[bytes]:
     while True:
         message = await receive()
-        if message["type"] != "http.request":
-            return
+        if message["type"] != "http.request":  # a plain end would make half an upload look complete
+            raise httpx.WriteError("the client went away before its request was complete")
         if message.get("body"):
             yield message["body"]
         if not message.get("more_body"):

@@ -16,7 +16,7 @@ from component_base.http2.connection import (
     Http2Connection,
     Http2Stream,
 )
-from component_base.http2.headers import HeaderDecoder, Headers, encode_fields
+from component_base.http2.headers import HeaderDecoder, Headers, encode_head
 from component_base.http2.pings import Keepalive
 from component_base.late_httpx import httpx
 from kubeclient.connection import HIGH_WATER, KEEPALIVE, MAX_HEAD_BYTES
@@ -107,7 +107,7 @@ class SharedConnection(Http2Connection):
 
     def ask(self, fields: list[tuple[str, str]], patience: float | None) -> StreamReply:
         """Sends a request without a body. Reading the answer fails after `patience` seconds of silence."""
-        block = encode_fields([(name.lower().encode(), value.encode("latin-1")) for name, value in fields])
+        block = encode_head([(name.encode(), value.encode("latin-1")) for name, value in fields])
         reply = self.streams[self._next_id] = StreamReply(self, self._next_id, inf if patience is None else patience)
         self._next_id += 2
         self.send_headers(reply.id, block, True)

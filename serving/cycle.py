@@ -216,7 +216,7 @@ class Http1Cycle(Cycle):
         if self.disconnected:
             return
         self._settle()
-        lines = [*self._connection.state.standing(), *map(b": ".join, headers)]
+        lines = [*map(b": ".join, (*self._connection.state.standing(), *headers))]
         if status not in BARE:
             lines.append(b"content-length: %d" % len(body))
         if not self.keep_alive:
@@ -238,7 +238,7 @@ class Http1Cycle(Cycle):
 
     def _begin(self, status: int, headers: Sequence[Header]) -> None:
         self._settle()
-        lines = [*self._connection.state.standing()]
+        lines = [*map(b": ".join, self._connection.state.standing())]
         length: int | None = None
         says_close = False
         for name, value in headers:

@@ -151,7 +151,7 @@ class HttpsServer(HttpServer):
         self._reuse_port, self._streams = reuse_port, streams
         self.state.polling = polling
         if security:
-            self.state.more = (b"strict-transport-security: " + security.encode(),)
+            self.state.more = ((b"strict-transport-security", security.encode()),)
         self._certificate_file = Path(certificate_file)
         #: "" is for all other hosts.
         self._pairs = {**by_name, "": (self._certificate_file, Path(key_file))}

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import httptools
 
 from component_base.http2.connection import INTERNAL_ERROR
-from component_base.http2.headers import Headers, encode_fields
+from component_base.http2.headers import OF_CONNECTION, Headers, encode_head
 from serving.cycle import BARE, TEXT, App, Cycle, Header
 from serving.heads import MOST_BYTES, Head, Heads
 from serving.protocol import KEEP_ALIVE_SECONDS
@@ -16,8 +16,6 @@ from serving.protocol import KEEP_ALIVE_SECONDS
 if TYPE_CHECKING:
     from serving.http2 import RequestStream
 
-#: Fields that only HTTP/1.1 has (RFC 9113, 8.2.2).
-_OF_CONNECTION = frozenset((b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"))
 _NEEDED = frozenset((":method", ":scheme", ":path"))
 _is_name = re.compile(r"[a-z0-9!#$%&'*+.^_`|~-]+").fullmatch
 _has_control = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]").search
@@ -42,7 +40,7 @@ def _parse(connection: dict[str, Any], fields: Headers) -> Head:
     pseudo: dict[str, bytes] = {}
     headers: list[Header] = []
     for name, value in fields:
-        if _has_control(value) or (name == "te" and value != "trailers"):
+        if (not value.isprintable() and _has_control(value)) or (name == "te" and value != "trailers"):
             raise Malformed
         if (name in _NEEDED or name == ":authority") and name not in pseudo and not headers:
             pseudo[name] = value.encode("latin-1")
@@ -51,7 +49,7 @@ def _parse(connection: dict[str, Any], fields: Headers) -> Head:
         else:
             raise Malformed
     names = dict(headers)
-    if not all(map(pseudo.get, _NEEDED)) or not _OF_CONNECTION.isdisjoint(names):
+    if not all(map(pseudo.get, _NEEDED)) or not OF_CONNECTION.isdisjoint(names):
         raise Malformed
     if b"cookie" in names:  # browsers send each in a field of its own
         cookies = b"; ".join(value for name, value in headers if name == b"cookie")
@@ -96,21 +94,20 @@ class Http2Cycle(Cycle):
 
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         if not self.disconnected:
-            self._begin(status, headers if status in BARE else [*headers, (b"content-length", b"%d" % len(body))])
+            self._left = len(body)
+            self._send_head(status, headers if status in BARE else [*headers, (b"content-length", b"%d" % len(body))])
             self._body(body, False)
 
     def _begin(self, status: int, headers: Sequence[Header]) -> None:
-        self._settle()
-        self._is_head = self._is_head or status in BARE
-        lower = [(name.lower(), value) for name, value in headers]
-        length = dict(lower).get(b"content-length")
+        length = {name.lower(): value for name, value in headers}.get(b"content-length")
         self._chunked, self._left = length is None, int(length or 0)
-        standing = [line.partition(b": ")[::2] for line in self._connection.state.standing()]
-        self._send_head(status, [*standing, *(one for one in lower if one[0] not in _OF_CONNECTION)])
+        self._send_head(status, headers)
 
-    def _send_head(self, status: int, fields: Sequence[Header] = ()) -> None:
-        block = encode_fields([(b":status", b"%d" % status), *fields])
-        self._connection.connection.send_headers(self._connection.id, block, False)
+    def _send_head(self, status: int, fields: Sequence[Header]) -> None:
+        self._settle()
+        stream, self._is_head = self._connection, self._is_head or status in BARE
+        block = encode_head([(b":status", b"%d" % status), *stream.state.standing(), *fields])
+        stream.connection.send_headers(stream.id, block, False)
 
     def _body(self, body: bytes, more: bool) -> None:
         stream = self._connection
@@ -124,7 +121,7 @@ class Http2Cycle(Cycle):
                 stream.connection.flush()
 
     def _continue(self) -> None:
-        self._send_head(100)
+        self._connection.connection.send_headers(self._connection.id, encode_head([(b":status", b"100")]), False)
 
     def _close(self) -> None:
         self._connection.connection.break_off(self._connection, INTERNAL_ERROR)

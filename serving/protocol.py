@@ -28,7 +28,7 @@ from component_base import issuers
 from component_base.clock import Clock
 from component_base.polling import Polling
 from serving.cohorts import Cohorts
-from serving.cycle import App, Cycle, Http1Cycle
+from serving.cycle import App, Cycle, Header, Http1Cycle
 from serving.heads import Head, Heads
 from serving.outbox import Outbox
 
@@ -62,18 +62,18 @@ class ServiceState(ServerState):
         self.polling: Polling | None = None
         #: The part of the requests after which the client has to connect anew; it adds up to 1 for each of them.
         self.leaving_chance = self.leaving = 0.0
-        #: Header lines of every answer besides the date.
-        self.more: tuple[bytes, ...] = ()
+        #: Headers of every answer besides the date.
+        self.more: tuple[Header, ...] = ()
         self._second = -1
-        self._standing: tuple[bytes, ...] = ()
+        self._standing: tuple[Header, ...] = ()
 
-    def standing(self) -> tuple[bytes, ...]:
-        """The header lines of every answer: the date, and `more`."""
+    def standing(self) -> tuple[Header, ...]:
+        """The headers of every answer: the date, and `more`."""
         second = int(self.clock.now())
         if second != self._second:
             self._second = second
             date = email.utils.formatdate(second, usegmt=True).encode()
-            self._standing = b"date: " + date, *self.more
+            self._standing = (b"date", date), *self.more
         return self._standing
 
     def sends_away(self) -> bool:

@@ -483,6 +483,13 @@ class Http2Connection(asyncio.Protocol):
 
     def send_bytes(self, stream: Http2Stream, data: bytes, ends: bool = False) -> None:
         """Sends plain bytes on a plain stream. `ends` closes our side of it."""
+        if data and self.has_room(stream, len(data)):  # as a rule
+            stream.window -= len(data)
+            self._window -= len(data)
+            self.has_answered = True
+            self.write(frame(DATA, END_STREAM if ends else 0, stream.id, data))
+            stream.sent()
+            return
         if data:
             stream.unsent.append(memoryview(data))
             self._blocked[stream.id] = stream

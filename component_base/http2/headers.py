@@ -19,6 +19,9 @@ _STATIC: Final = tuple(
     (bytes(name).decode("latin-1"), bytes(value).decode("latin-1")) for name, value in HeaderTable.STATIC_TABLE
 )
 _STATIC_SIZE: Final = len(_STATIC)
+_INDEXES: Final = {field: index for index, field in enumerate(HeaderTable.STATIC_TABLE, 1)}
+#: Fields that only HTTP/1.1 has (RFC 9113, 8.2.2).
+OF_CONNECTION: Final = frozenset((b"connection", b"keep-alive", b"proxy-connection", b"transfer-encoding", b"upgrade"))
 _BYTES: Final = [bytes([number]) for number in range(256)]
 _ENTRY_OVERHEAD: Final = 32
 _TABLE_BYTES: Final = 4096
@@ -145,33 +148,25 @@ def _string(block: bytes, position: int) -> tuple[str, int]:
 
 def encode(headers: Headers) -> bytes:
     """Encodes headers as literals. The block is valid on every connection, so it can be made once and reused."""
-    out = bytearray()
-    for name, value in headers:
-        if (name, value) in _STATIC:
-            out += _length(_STATIC.index((name, value)) + 1, 0x80)
-        else:
-            out += b"\0" + _text(name) + _text(value)
-    return bytes(out)
+    return b"".join([_field(name.encode("latin-1"), value.encode("latin-1")) for name, value in headers])
 
 
-def encode_fields(fields: list[tuple[bytes, bytes]]) -> bytes:
-    """Quicker than `encode`, for blocks that are sent once. Raises ValueError for a line break."""
+def _field(name: bytes, value: bytes) -> bytes:
+    if (index := _INDEXES.get((name, value))) is not None:
+        return _BYTES[index | 0x80]
+    return b"".join((b"\0", _length(len(name)), name, _length(len(value)), value))
+
+
+def encode_head(fields: list[tuple[bytes, bytes]]) -> bytes:
+    """A whole block, without fields that only HTTP/1.1 has. Raises ValueError for a line break."""
     parts = [b"\x20"]  # says that we use no table: some peers allow none
     for name, value in fields:
         if 10 in value or 13 in value:
             raise ValueError(f"the header {name!r} contains a line break")
-        parts += (b"\0", _length(len(name), 0), name, _length(len(value), 0), value)
+        if (lower := name.lower()) not in OF_CONNECTION:
+            parts.append(_field(lower, value))
     return b"".join(parts)
 
 
-def _text(text: str) -> bytes:
-    raw = text.encode("latin-1")
-    return _length(len(raw), 0) + raw
-
-
-def _length(value: int, flags: int) -> bytes:
-    if value < 127:
-        return _BYTES[value | flags]
-    written = encode_integer(value, 7)
-    written[0] |= flags
-    return bytes(written)
+def _length(value: int) -> bytes:
+    return _BYTES[value] if value < 127 else bytes(encode_integer(value, 7))

@@ -2,6 +2,7 @@
 
 import os
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from apimachinery.errors import tolerate
@@ -11,6 +12,7 @@ from component_base import logs
 from component_base.flags import fail
 from component_base.tasks import spawn
 from etcd_raft.store.machine import StoreMachine
+from serving import upstreams_flags
 from serving.host import HttpsServer, listen
 from solo import kept as keeping
 from solo.clock import ClusterClock
@@ -58,7 +60,8 @@ async def serve(folder: Path, clock: ClusterClock, machine: StoreMachine, flags:
         fill(machine, keeping.created(objects, clock.now()))
     has_objects = bool(machine.applied_index)
     app = await plane.start_apiserver(given, given.port, has_objects)
-    await HttpsServer(app, address, given.port, *pair, authorities, clock=clock, any_certificate=True).start(port)
+    server = partial(HttpsServer, clock=clock, any_certificate=True, streams=upstreams_flags.streams(values))
+    await server(app, address, given.port, *pair, authorities).start(port)
     if not has_objects:
         await plane.grant_controllers()
     forget_garbage()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import socket
+import ssl
 import subprocess
 import sys
 import time
@@ -68,6 +69,14 @@ def test_namespaces_end_and_garbage_is_collected_but_nobody_else_acts(started: E
     wait_until(lambda: client.get("/api/v1/namespaces/try").status_code == 404)
     service = client.get("/api/v1/namespaces/default/services/kubernetes").json()
     assert service["spec"]["clusterIP"] == "10.0.0.1", "from --service-cluster-ip-range"
+
+
+def test_clients_in_go_get_http2(started: Environment) -> None:
+    context, url = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), started.client.base_url
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.set_alpn_protocols(["h2", "http/1.1"])
+    with context.wrap_socket(socket.create_connection((url.host, url.port or 0))) as connection:
+        assert connection.selected_alpn_protocol() == "h2"
 
 
 def test_the_store_outlives_the_apiserver_and_its_own_process(started: Environment) -> None:

@@ -7,7 +7,7 @@ fails afterwards leaves its charge behind until the quota controller counts agai
 
 import asyncio
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from functools import partial
 from weakref import WeakValueDictionary
 
@@ -25,6 +25,7 @@ from serving.config_file import Strict, decode
 QUOTAS, PODS = require("v1", "resourcequotas"), require("v1", "pods")
 DEVICE_CLASSES = require("resource.k8s.io/v1", "deviceclasses")
 ON_UPDATE = frozenset({(CORE, "services"), quota.CLAIMS})
+Change = Callable[[Obj], Obj]
 
 
 class LimitedScope(Strict, frozen=True):
@@ -56,8 +57,7 @@ class ResourceQuota(Plugin):
         super().__init__(parts)
         self._limited: Counter[str] = Counter()
         self._demands: Sequence[LimitedResource] = ()
-        #: By namespace. Requests take turns: of writes that overlap, all but one would be made again and again.
-        self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+        self._lines: WeakValueDictionary[tuple[str, str], WaitingCharges] = WeakValueDictionary()
         self._objects.on_change(QUOTAS, self._count)
 
     def configure(self, data: bytes) -> None:
@@ -106,10 +106,45 @@ class ResourceQuota(Plugin):
                 used[key] = str(max(now.get(key, quota.ZERO) + amount * sign, quota.ZERO))
             return {**current, "status": {**status, "used": used}}
 
-        metadata = stored["metadata"]
-        async with self._turns.setdefault(metadata["namespace"], asyncio.Lock()):
-            with tolerate(404):  # deleted meanwhile, so it limits nothing
-                await self._objects.update_raw(QUOTAS, metadata["namespace"], metadata["name"], change)
+        key = stored["metadata"]["namespace"], stored["metadata"]["name"]
+        line = self._lines.setdefault(key, WaitingCharges())
+        await line.write(change, partial(self._objects.update_raw, QUOTAS, *key))
+
+
+class WaitingCharges:
+    """The changes of one quota. Of writes that overlap, all but one would be made again; one after the other, each
+    would wait for the disk. So whoever is next writes for all who wait.
+    """
+
+    def __init__(self) -> None:
+        self._turn = asyncio.Lock()
+        #: Each with a list that gets its outcome once that is stored: a refusal or None.
+        self._waiting: dict[Change, list[StatusError | None]] = {}
+
+    async def write(self, change: Change, update: Callable[[Change], Awaitable[object]]) -> None:
+        """Raises the StatusError of this `change` only. If `update` fails or is cancelled, the others try again."""
+        outcomes: dict[Change, StatusError | None] = {}
+
+        def change_all(current: Obj) -> Obj:
+            for one in self._waiting:
+                try:
+                    current, outcomes[one] = one(current), None
+                except StatusError as error:
+                    outcomes[one] = error
+            return current
+
+        own = self._waiting[change] = []
+        try:
+            async with self._turn:
+                with tolerate(404):  # deleted meanwhile, so it limits nothing
+                    if not own:
+                        await update(change_all)
+                    for one, outcome in outcomes.items():
+                        self._waiting.pop(one, []).append(outcome)
+        finally:
+            self._waiting.pop(change, None)
+        if own and own[0]:
+            raise own[0]
 
 
 class Charge:

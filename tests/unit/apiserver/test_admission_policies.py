@@ -387,8 +387,30 @@ class TestResourceQuota:
                     return await objects.update(*about)
 
         monkeypatch.setattr(objects, "update_raw", swap)
-        await asyncio.gather(*(admit(chain, request("configmaps", {"metadata": {"name": "m"}})) for _ in range(20)))
-        assert (self.used(objects), tries) == ({"count/configmaps": "20"}, 20)
+        asked = [admit(chain, request("configmaps", {"metadata": {"name": "m"}})) for _ in range(23)]
+        answers = await asyncio.gather(*asked, return_exceptions=True)
+        assert ["exceeded quota" in str(one) for one in answers] == [False] * 20 + [True] * 3
+        assert (self.used(objects), tries) == ({"count/configmaps": "20"}, 1)
+
+    @pytest.mark.parametrize("trouble", [asyncio.CancelledError, TimeoutError])
+    async def test_nobody_passes_on_a_shared_write_that_has_failed(
+        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch, trouble: type[BaseException]
+    ) -> None:
+        self.quota(objects, {"pods": "2"})
+        troubles = [trouble]
+
+        async def fail_once(*about: Any) -> Obj:
+            await asyncio.sleep(0)
+            if troubles:
+                about[-1](objects.get(*about[:-1]))
+                raise troubles.pop()
+            return await objects.update(*about)
+
+        monkeypatch.setattr(objects, "update_raw", fail_once)
+        asked = [admit(chain, request("pods", pod())) for _ in range(4)]
+        answers = await asyncio.gather(*asked, return_exceptions=True)
+        assert [isinstance(one, BaseException) for one in answers] == [True, False, False, True]
+        assert self.used(objects) == {"pods": "2"}
 
     async def test_what_a_second_quota_refuses_is_given_back(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"pods": "5"}, name="a")

@@ -127,7 +127,7 @@ class RemoteOpenApi:
     def __init__(self, backends: Backends, transport: BackendTransport) -> None:
         self._backends = backends
         self._transport = transport
-        self._kept: dict[tuple[str, str], bytes] = {}
+        self._kept: dict[tuple[str, int, str], bytes] = {}
         self._generation = -1
 
     def answers(self, group: str, version: str) -> bool:
@@ -165,7 +165,7 @@ class RemoteOpenApi:
         if self._generation != self._backends.generation:
             self._kept.clear()
             self._generation = self._backends.generation
-        key = (backend.server_name, path)
+        key = (backend.server_name, backend.port, path)
         if key in self._kept:
             return self._kept[key]
         try:

@@ -9,7 +9,7 @@ from kinds.batch.indexes import members
 
 
 def text(indexes: Iterable[int]) -> str:
-    """`1,3-5`; two neighbours are written as an interval, too, as in upstream."""
+    """`1,3-5`; as in upstream, two neighbours are no interval."""
     parts: list[list[int]] = []
     for index in sorted(indexes):
         if parts and parts[-1][-1] == index - 1:

@@ -313,6 +313,13 @@ async def test_the_schemas_of_a_server_are_read_again_when_its_pods_are_replaced
         assert await documents.v3("g.example", "v1") == b'{"release":%d}' % release
 
 
+async def test_two_ports_of_a_service_have_their_own_schemas() -> None:
+    documents = RemoteOpenApi(Backends(MemoryObjects()), transport := Recorded())
+    for port in (443, 8443):
+        transport.answer = b'{"port":%d}' % port
+        assert await documents._fetch(replace(BACKEND, port=port), "/openapi/v2") == transport.answer
+
+
 async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> None:
     transport, gone = Recorded(), asyncio.Event()
     believed = HeaderNames(("x-user",), ("x-uid",), ("x-group",), ("x-more-",))

@@ -13,6 +13,7 @@ from component_base.free_memory import empty_at_rest
 
 T = TypeVar("T")
 SHORT = 1024
+SORTED = orjson.OPT_SORT_KEYS
 
 
 class Remembered(Generic[T]):
@@ -39,11 +40,15 @@ class Remembered(Generic[T]):
 
 def same(a: Any, b: Any) -> bool:
     """Compares JSON values: true does not equal 1, as it does in Python."""
-    if a != b or repr(a) == repr(b):  # nearly always
-        return bool(a == b)
+    if a is b or a != b:
+        return a is b
+    return type(a) is str or b"" != content(a, SORTED) == content(b, SORTED) or _same_booleans(a, b)
+
+
+def _same_booleans(a: Any, b: Any) -> bool:
     if type(a) is dict:
-        return all(same(value, b[name]) for name, value in a.items())
-    return all(map(same, a, b)) if type(a) is list else isinstance(a, bool) is isinstance(b, bool)
+        return all(_same_booleans(value, b[name]) for name, value in a.items())
+    return all(map(_same_booleans, a, b)) if type(a) is list else isinstance(a, bool) is isinstance(b, bool)
 
 
 def _digest(content: bytes) -> bytes:
@@ -56,9 +61,9 @@ def trimmed(data: bytes) -> bytes:
     return bytes(memoryview(data))
 
 
-def content(value: Any) -> bytes:
+def content(value: Any, option: int | None = None) -> bytes:
     """Equal bytes mean equal values, in the same order; b"" if the value cannot be encoded (numbers out of range)."""
     try:
-        return orjson.dumps(value)
+        return orjson.dumps(value, option=option)
     except TypeError:
         return b""

@@ -140,7 +140,7 @@ def _decode_protobuf(info: Kinded, data: bytes, any_version: bool = False) -> De
             _check_kind(info, api_version, kind)
         elif kind != info.kind:
             raise bad_request(f"decoded object cannot be converted to {info.kind}")
-        obj = protobuf.decode(protobuf.close_envelope(join_api_version(info.group, info.version), kind, message))
+        obj = protobuf.decode_message(join_api_version(info.group, info.version), kind, message)
     except ValueError as error:
         raise _unrecognized(info, str(error)) from None
     return Decoded(obj)
@@ -204,14 +204,11 @@ def _typed(
     info: Kinded, node: SchemaNode | None, value: Any, api_version: str, kind: str, findings: Findings
 ) -> dict[str, Any]:
     try:
-        if node is None:
-            return _custom(info, value, findings)
-        decoded: dict[str, Any] = node.decode(value or {}, None, findings)
+        return _custom(info, value, findings) if node is None else node.decode(value or {}, None, findings)
     except DecodeError as error:
         raise _cannot_be_handled(info, kind, split_api_version(api_version)[1], str(error)) from None
     except RecursionError:
         raise _cannot_be_handled(info, kind, split_api_version(api_version)[1], "exceeded max depth") from None
-    return decoded
 
 
 def _custom(info: Kinded, value: dict[str, Any], findings: Findings) -> dict[str, Any]:
@@ -227,13 +224,11 @@ def _custom(info: Kinded, value: dict[str, Any], findings: Findings) -> dict[str
 
 def decode_metadata(metadata: Any, place: Place, findings: Findings) -> dict[str, Any]:
     """The metadata of an object without a built-in type, or of one embedded in such an object. Raises DecodeError."""
-    node = object_meta()
     try:
-        decoded: dict[str, Any] = node.decode(metadata, place, findings)
+        return object_meta().decode(metadata, place, findings)
     except Mismatch as wrong:
         said = f"json: cannot unmarshal {json_word(wrong.value)} into Go value of type {wrong.go_type}"
         raise DecodeError(said) from None
-    return decoded
 
 
 def _cannot_be_handled(info: Kinded, kind: str, version: str, cause: str) -> StatusError:

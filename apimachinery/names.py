@@ -147,7 +147,7 @@ def config_map_key(value: str) -> list[str]:
 def environment_name(value: str) -> list[str]:
     """The name of an environment variable; since 1.34 any printable ASCII except `=`."""
     found = [] if value else [f"environment variable name {EMPTY}"]
-    if any(not " " <= character <= "~" or character == "=" for character in value):
+    if not (value.isascii() and value.isprintable()) or "=" in value:
         found.append("a valid environment variable name must consist only of printable ASCII characters other than '='")
     return found
 

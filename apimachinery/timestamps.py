@@ -69,7 +69,7 @@ def canonical(text: str, micro: bool) -> str | None:
 
 def parse(text: str) -> float:
     """Seconds since the epoch for an RFC 3339 time in any zone. Raises ValueError for other texts."""
-    return nanoseconds(text) / 10**9
+    return datetime.fromisoformat(text).timestamp() if PLAIN.fullmatch(text) else nanoseconds(text) / 10**9
 
 
 def parse_or(text: object, otherwise: float) -> float:

@@ -92,10 +92,10 @@ def apply(
     me, ignored = managed.manager_of(manager, managed.APPLY, info, subresource), managed.ignored(info, subresource)
     last = managers.get(me)
     mine = Owned(fieldset.without_prefixes(stated, ignored), info.api_version, last.time if last else "")
-    managers = {**managers, me: mine}
+    managers, fields = {**managers, me: mine}, managed.strip(mine.fields)
     try:
         merged: dict[str, Any] = granular.merge(current, wanted, root)
-        if last is not None:
+        if last is not None and (last.api_version, last.fields) != (mine.api_version, fields):
             merged = _pruned(info, merged, last, managers)
         before = managed.empty_object(root) if live is None else current
         found = managed.compared(info, managers, before, merged, ignored)
@@ -112,13 +112,13 @@ def apply(
     # An empty resourceVersion, uid or the like changes nothing, but gives the entry a time as if something had changed.
     empties = any(value in _EMPTY for name, value in _metadata(config).items() if name in managed.IDENTITY)
     is_changed = live is None or empties or not same(merged, current)
-    if fields := managed.strip(mine.fields):
+    if fields:
         managers[me] = Owned(fields, mine.api_version, now if is_changed else mine.time)
     else:
         del managers[me]
     result = granular.as_kept(merged)
     result = result | {"metadata": dict(result.get("metadata") or {})}
-    managed.store(result, managers)
+    managed.store(result, managers, _metadata(live or {}).get("managedFields"))
     return last_applied.synced(result, config) if manager == last_applied.KUBECTL else result
 
 

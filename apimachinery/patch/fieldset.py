@@ -10,6 +10,8 @@ from typing import Any
 
 import orjson
 
+from apimachinery.alike import content
+
 Node = dict[str, Any]
 Path = tuple[str, ...]
 SELF = "."
@@ -30,14 +32,15 @@ def value(item: Any) -> str:
 
 def in_order(node: Node) -> Node:
     """The same set sorted as upstream writes it, so that equal sets are equal texts."""
-    return {step: in_order(node[step]) if node[step] else {} for step in sorted(node)}
+    text = content(node, orjson.OPT_SORT_KEYS)
+    return orjson.loads(text) if text else node  # too deep to be stored anyway
 
 
 def is_member(node: Node) -> bool:
     return not node or SELF in node
 
 
-def _node(member: bool, children: Node) -> Node | None:
+def node_of(member: bool, children: Node) -> Node | None:
     """A node, or None if it would be empty."""
     if not children:
         return {} if member else None
@@ -78,9 +81,9 @@ def union(left: Node, right: Node) -> Node:
         other = result.get(step)
         if other is None:
             result[step] = node
-        elif other is not node:
+        elif other is not node and other != node:
             merged = union(_children(other), _children(node))
-            result[step] = _node(is_member(other) or is_member(node), merged) or {}
+            result[step] = node_of(is_member(other) or is_member(node), merged) or {}
     return result
 
 
@@ -101,11 +104,11 @@ def difference(left: Node, right: Node) -> Node:
     """The members of `left` that are not in `right`; children of removed members stay."""
     result: Node = {}
     for step, node in left.items():
-        if step == SELF:
+        if step == SELF or (other := right.get(step)) == node:
             continue
-        if (other := right.get(step)) is None:
+        if other is None:
             result[step] = node
-        elif (kept := _node(is_member(node) and not is_member(other), difference(node, other))) is not None:
+        elif (kept := node_of(is_member(node) and not is_member(other), difference(node, other))) is not None:
             result[step] = kept
     return result
 
@@ -113,11 +116,9 @@ def difference(left: Node, right: Node) -> Node:
 def intersection(left: Node, right: Node) -> Node:
     result: Node = {}
     for step, node in left.items():
-        other = right.get(step)
-        if step == SELF or other is None:
+        if step == SELF or (other := right.get(step)) is None:
             continue
-        kept = _node(is_member(node) and is_member(other), intersection(node, other))
-        if kept is not None:
+        if (kept := node_of(is_member(node) and is_member(other), intersection(node, other))) is not None:
             result[step] = kept
     return result
 
@@ -131,7 +132,7 @@ def without_prefixes(root: Node, prefixes: Node) -> Node:
             result[step] = node
         elif not is_member(other):
             kept = without_prefixes(_children(node), other)
-            rest = _node(is_member(node), kept)
+            rest = node_of(is_member(node), kept)
             if rest is not None:
                 result[step] = rest
     return result

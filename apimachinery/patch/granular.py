@@ -12,6 +12,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from apimachinery.alike import same
 from apimachinery.fields import quote
 from apimachinery.patch import fieldset
 from apimachinery.patch.fieldset import Node as Fields
@@ -42,6 +43,7 @@ DEDUCED = Field("", DeducedNode())
 NOTHING = Nothing()
 #: Not None, since null is a possible value in some custom kinds and lists.
 _ABSENT = object()
+_WITH_PARTS = (ObjectNode, MapNode, ListNode, DeducedNode)
 _SCALARS = frozenset((str, int, bool, float))
 
 
@@ -96,18 +98,14 @@ def is_in_whole_item(typed: Field, steps: Iterable[str | int]) -> bool:
 
 
 def _associative(typed: Field) -> bool:
-    if typed.list_type:
-        return typed.list_type in ("map", "set")
-    return "merge" in typed.strategies
+    return typed.list_type in ("map", "set") if typed.list_type else "merge" in typed.strategies
 
 
 def child_of(typed: Field, name: str) -> Field:
     node = typed.node
     if isinstance(node, ObjectNode):
         return node.fields.get(name, DEDUCED)
-    if isinstance(node, MapNode):
-        return node.part
-    return DEDUCED
+    return node.part if isinstance(node, MapNode) else DEDUCED
 
 
 def item_of(typed: Field) -> Field:
@@ -126,10 +124,10 @@ def element(item: Any, typed: Field) -> str:
     item = item.value if isinstance(item, Respelled) else item  # an atomic one, such as an owner with a null in it
     if not names:
         return fieldset.value(item)
-    if not isinstance(item, dict):
-        raise KeyMissing(no_element(item, typed))
-    keys = {name: item[name] if item.get(name) is not None else _default_key(typed, name) for name in names}
-    keys = {name: value for name, value in keys.items() if value is not None}
+    keys = {}
+    for name in names if isinstance(item, dict) else ():
+        if (value := item.get(name)) is not None or (value := _default_key(typed, name)) is not None:
+            keys[name] = value
     if not keys:
         raise KeyMissing(no_element(item, typed))
     return fieldset.key(keys)
@@ -146,8 +144,9 @@ def no_element(item: Any, typed: Field) -> str:
         return "associative list without keys has an element that's an explicit null" if item is None else ""
     if not isinstance(item, dict):
         return f"associative list with keys may not have {'a null element' if item is None else 'non-map elements'}"
-    if any(item.get(name) is not None or _default_key(typed, name) is not None for name in names):
-        return ""
+    for name in names:
+        if item.get(name) is not None or _default_key(typed, name) is not None:
+            return ""
     shown = " ".join(map(quote, names))
     return (
         f"associative list with keys has an element that omits all key fields [{shown}] "
@@ -272,32 +271,30 @@ def _single(items: list[Any] | None) -> Any:
 
 def to_fields(value: Any, typed: Field) -> Fields:
     """All fields that the value sets, which its client then owns."""
+    return _stated(value, typed, False) or {}
+
+
+def _stated(value: Any, typed: Field, is_member: bool) -> Fields | None:
+    """The node of a value; None if it has none. Items and entries are members, a struct's fields only as leaves."""
     fields: Fields = {}
-    _collect(value, typed, (), fields)
-    return fields
-
-
-def _collect(value: Any, typed: Field, path: Path, fields: Fields) -> None:
-    if is_map(value, typed):
+    if value and is_map(value, typed):
         known = typed.node.fields if isinstance(typed.node, ObjectNode) else {}
         for name, item in value.items():
-            here = (*path, fieldset.field(name))
-            _collect(item, child_of(typed, name), here, fields)
-            if item is None or item == {} or name not in known:
-                fieldset.insert(fields, here)
+            node = {} if type(item) in _SCALARS else _stated(item, child_of(typed, name), name not in known)
+            if node is not None:
+                fields[f"f:{name}"] = node
     elif is_list(value, typed):
-        part = item_of(typed)
         for step, items in _grouped(value, typed).items():
-            here = (*path, step)
-            if len(items) == 1:
-                _collect(items[0], part, here, fields)
-            fieldset.insert(fields, here)
-    elif path:
-        fieldset.insert(fields, path)
+            fields[step] = _stated(items[0], item_of(typed), True) if len(items) == 1 else {}
+    else:
+        return {}
+    return fieldset.node_of(is_member, fields)
 
 
 def merge(old: Any, new: Any, typed: Field) -> Any:
     """`old` merged with `new`, whose values take precedence."""
+    if type(new) not in _SCALARS and same(old, new):  # operators apply the same again and again
+        return old
     if is_map(new, typed) and isinstance(old, dict):
         merged = dict(old)
         for name, item in new.items():
@@ -314,6 +311,8 @@ def as_stated(value: Any, stated: Any, typed: Field) -> Any:
     """The decoded `value` compared with `stated`, which the client sent: NOTHING where decoding dropped a value,
     Respelled where it changed the spelling. Without such differences, returns `value` itself.
     """
+    if value == stated:
+        return value
     if is_map(stated, typed):
         kept, made = value or {}, {}
         for name, item in stated.items():
@@ -330,13 +329,13 @@ def as_stated(value: Any, stated: Any, typed: Field) -> Any:
             for one, said in zip(value, stated, strict=True)
         ]
         return items if any(new is not one for new, one in zip(items, value, strict=True)) else value
-    return value if value == stated else Respelled(value)
+    return Respelled(value)
 
 
 def as_kept(value: Any) -> Any:
     """Converts the result of `as_stated` and `merge` to the form that objects are stored in."""
     if isinstance(value, dict):
-        return {name: as_kept(item) for name, item in value.items() if item is not NOTHING}
+        return {name: one if type(one) is str else as_kept(one) for name, one in value.items() if one is not NOTHING}
     if isinstance(value, list):
         return [as_kept(item) for item in value]
     return value.value if isinstance(value, Respelled) else value
@@ -397,7 +396,7 @@ def regrouped(fields: Fields, typed: Field) -> Fields:
     if isinstance(typed.node, DeducedNode):  # every part of it has owners of its own
         return result
     for step, node in fields.items():
-        if node and isinstance((part := _part_at(typed, step)).node, ObjectNode | MapNode | ListNode | DeducedNode):
+        if node and isinstance((part := _part_at(typed, step)).node, _WITH_PARTS):
             now = regrouped(node, part) if is_map({}, part) or is_list([], part) else {}
             if now is not node:
                 result = {**result, step: now}

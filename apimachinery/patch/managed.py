@@ -134,17 +134,10 @@ def read(entries: Any, trusted: bool = False) -> Managers:
 def write(managers: Managers, held: Any = ()) -> list[dict[str, Any]]:
     """The entries in canonical order. Entries unchanged since the stored list `held` are reused."""
     settled = {id(entry.get("fieldsV1")) for entry in held or ()}
-    entries = [
-        _entry(
-            manager.name,
-            manager.operation,
-            owned.api_version,
-            owned.time,
-            owned.fields if id(owned.fields) in settled else fieldset.in_order(owned.fields),
-            manager.subresource,
-        )
-        for manager, owned in managers.items()
-    ]
+    entries = []
+    for manager, owned in managers.items():
+        fields = owned.fields if id(owned.fields) in settled else fieldset.in_order(owned.fields)
+        entries.append(_entry(*manager[:2], owned.api_version, owned.time, fields, manager.subresource))
     return sorted(entries, key=_place)
 
 

@@ -45,7 +45,7 @@ def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
 def whole_numbers(value: Any) -> Any:
     """A copy in which 2.0 is 2, as only strategic patches and applied configurations may write it."""
     if isinstance(value, dict):
-        return {name: whole_numbers(item) for name, item in value.items()}
+        return {name: item if type(item) is str else whole_numbers(item) for name, item in value.items()}
     if isinstance(value, list):
         return [whole_numbers(item) for item in value]
     return int(value) if isinstance(value, float) and value.is_integer() and abs(value) < _LARGEST else value

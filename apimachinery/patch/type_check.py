@@ -57,7 +57,8 @@ def _check_object(value: Any, node: nodes.ObjectNode, path: Path) -> Iterator[Co
     for name, item in value.items():
         known = node.fields.get(name)
         if known is not None:
-            yield from _check(item, known, (*path, fieldset.field(name)))
+            if type(item) is not known.node.exact:
+                yield from _check(item, known, (*path, fieldset.field(name)))
         elif not node.custom and not (name in ("apiVersion", "kind") and not path):
             yield Complaint((*path, fieldset.field(name)), "field not declared in schema")
             return

@@ -21,38 +21,21 @@ PARTIAL = "PartialObjectMetadata"
 def open_envelope(data: bytes) -> tuple[str, str, bytes]:
     """`apiVersion`, `kind` and the inner message. Raises WireError if the bytes are not an envelope."""
     if not data.startswith(PREFIX):
-        raise WireError(
-            f"provided data does not appear to be a protobuf message, expected prefix [{' '.join(map(str, PREFIX))}]"
-        )
-    api_version = kind = ""
-    raw = b""
-    for number, wire_type, at, to in wire.fields(data, len(PREFIX), len(data)):
-        if wire_type != wire.LENGTH:
-            continue
-        if number == 1:
-            for inner, inner_type, start, end in wire.fields(data, at, to):
-                if inner_type == wire.LENGTH and inner == 1:
-                    api_version = data[start:end].decode("utf-8", "replace")
-                elif inner_type == wire.LENGTH and inner == 2:
-                    kind = data[start:end].decode("utf-8", "replace")
-        elif number == 2:
-            raw = data[at:to]
-        elif number == 3 and to > at:
-            raise WireError(f"unknown content encoding {data[at:to].decode('utf-8', 'replace')!r}")
-    return api_version, kind, raw
+        raise WireError("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")
+    envelope = _parts(data, len(PREFIX))
+    if encoding := envelope.get(3):
+        raise WireError(f"unknown content encoding {encoding.decode('utf-8', 'replace')!r}")
+    meta = _parts(envelope.get(1, b""), 0)
+    return meta.get(1, b"").decode(errors="replace"), meta.get(2, b"").decode(errors="replace"), envelope.get(2, b"")
+
+
+def _parts(data: bytes, start: int) -> dict[int, bytes]:
+    return {number: data[at:to] for number, kind, at, to in wire.fields(data, start, len(data)) if kind == wire.LENGTH}
 
 
 def close_envelope(api_version: str, kind: str, message: bytes) -> bytes:
     meta = wire.length_field(1, api_version.encode()) + wire.length_field(2, kind.encode())
-    return b"".join(
-        (
-            PREFIX,
-            wire.length_field(1, meta),
-            wire.length_field(2, message),
-            wire.length_field(3, b""),
-            wire.length_field(4, b""),
-        )
-    )
+    return b"".join((PREFIX, *map(wire.length_field, (1, 2, 3, 4), (meta, message, b"", b""))))
 
 
 def _node(api_version: str, kind: str) -> ObjectNode:
@@ -73,7 +56,11 @@ def knows(group: str, version: str, kind: str) -> bool:
 
 def decode(data: bytes) -> dict[str, Any]:
     """The object in an envelope, with its `apiVersion` and `kind`; WireError on anything malformed."""
-    api_version, kind, message = open_envelope(data)
+    return decode_message(*open_envelope(data))
+
+
+def decode_message(api_version: str, kind: str, message: bytes) -> dict[str, Any]:
+    """The same for what `open_envelope` returns."""
     return {"apiVersion": api_version, "kind": kind, **messages.decode(_node(api_version, kind), message)}
 
 
@@ -84,9 +71,7 @@ def encode(obj: dict[str, Any]) -> bytes:
 
 def encode_list(api_version: str, list_kind: str, metadata: dict[str, Any], items: Iterable[bytes]) -> bytes:
     """A list whose items are encoded already, as messages without envelopes."""
-    node = type_of("", "v1", "Status")
-    assert node is not None
-    meta = node.fields["metadata"].node
+    meta = _node("v1", "Status").fields["metadata"].node
     assert isinstance(meta, ObjectNode)
     parts = [wire.length_field(1, messages.encode(meta, metadata))]
     parts.extend(wire.length_field(2, item) for item in items)

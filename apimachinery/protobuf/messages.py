@@ -3,15 +3,17 @@
 from base64 import b64decode, b64encode
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import Any
 
 import orjson
+from msgspec import Struct
 
 from apimachinery import quantity
+from apimachinery.alike import Remembered, content, trimmed
 from apimachinery.protobuf import wire
-from apimachinery.protobuf.wire import LENGTH, WireError
+from apimachinery.protobuf.wire import LENGTH, VARINT, WireError
 from apimachinery.schema import facts
-from apimachinery.schema.build import types
+from apimachinery.schema.build import LONGEST_REPEATED, RepeatedNode
 from apimachinery.schema.nodes import (
     AnyNode,
     BooleanNode,
@@ -35,10 +37,14 @@ _NO_TIME = datetime(1, 1, 1, tzinfo=UTC)
 #: Smaller whole numbers are written without a decimal point or exponent.
 _WRITTEN_OUT = 1e21
 _PACKABLE = (IntegerNode, BooleanNode)
+#: The wire types of the fields in the messages of `_special`.
+_PARTS = {TimeNode: {1: VARINT, 2: VARINT}, IntOrStringNode: {1: VARINT, 2: VARINT, 3: LENGTH}}
 PREFIX = b"k8s\0"
+#: Specs of pods as JSON, by their messages: see `RepeatedNode`.
+_repeated: Remembered[bytes] = Remembered()
 
 
-class _Slot(NamedTuple):
+class _Slot(Struct, frozen=True):
     """A field of a message, or an embedded struct, whose fields belong to the surrounding object in JSON."""
 
     number: int
@@ -49,10 +55,8 @@ class _Slot(NamedTuple):
 
 
 @lru_cache(maxsize=1024)
-def _slots(type_name: str, parent: str) -> dict[int, _Slot]:
+def _slots(type_name: str, node: ObjectNode) -> dict[int, _Slot]:
     """A message's fields by number. Fields of an embedded type get their nodes from the type that contains it."""
-    node = types().by_name[parent]
-    assert isinstance(node, ObjectNode)
     found = {}
     for fact in sorted(facts.of(type_name), key=lambda one: one.number):
         if fact.embedded:
@@ -66,43 +70,45 @@ def _slots(type_name: str, parent: str) -> dict[int, _Slot]:
 def decode(node: ObjectNode, data: bytes) -> dict[str, Any]:
     """The object in canonical form. Raises WireError if the bytes are not such a message."""
     try:
-        return _object(node.name, node.name, data, 0, len(data))
+        return _object(node.name, node, data, 0, len(data))
     except RecursionError:
         raise WireError("exceeded max depth") from None
     except UnicodeDecodeError:
         raise WireError("string field contains invalid UTF-8") from None
 
 
-def _object(type_name: str, parent: str, data: bytes, start: int, end: int) -> dict[str, Any]:
+def _object(type_name: str, parent: ObjectNode, data: bytes, start: int, end: int) -> dict[str, Any]:
     slots = _slots(type_name, parent)
     out: dict[str, Any] = {}
     for number, kind, at, to in wire.fields(data, start, end):
         slot = slots.get(number)
         if slot is None:
             continue
-        if slot.embedded:
-            _expect_length(kind)
-            out.update(_object(slot.embedded, parent, data, at, to))
-            continue
         node = slot.node
-        if isinstance(node, ListNode):
-            _append(out.setdefault(slot.name, []), node.element, data, kind, at, to)
-        elif isinstance(node, MapNode):
-            _expect_length(kind)
-            _add_entry(out.setdefault(slot.name, {}), node.element, data, at, to)
-        else:
-            value = _value(node, data, kind, at, to)
-            if value is None or (slot.drops_zero and not value):
-                out.pop(slot.name, None)
+        if kind == LENGTH and type(node) is StringNode:  # most fields are, since Go also sends the empty ones
+            if at < to or not slot.drops_zero:
+                out[slot.name] = data[at:to].decode()
             else:
-                out[slot.name] = value
-    if type_name == parent and isinstance(whole := types().by_name[type_name], ObjectNode):
-        whole.complete(out)
+                out.pop(slot.name, None)
+        elif slot.embedded:
+            _expect(kind)
+            out.update(_object(slot.embedded, parent, data, at, to))
+        elif type(node) is ListNode:
+            _append(out.setdefault(slot.name, []), node.element, data, kind, at, to)
+        elif type(node) is MapNode:
+            _expect(kind)
+            _add_entry(out.setdefault(slot.name, {}), node.element, data, at, to)
+        elif (value := _value(node, data, kind, at, to)) is None or (slot.drops_zero and not value):
+            out.pop(slot.name, None)
+        else:
+            out[slot.name] = value
+    if parent.always and type_name == parent.name:
+        parent.complete(out)
     return out
 
 
-def _expect_length(kind: int) -> None:
-    if kind != LENGTH:
+def _expect(kind: int, wanted: int = LENGTH) -> None:
+    if kind != wanted:
         raise WireError(f"proto: wrong wireType = {kind}")
 
 
@@ -110,7 +116,7 @@ def _append(items: list[Any], element: SchemaNode, data: bytes, kind: int, at: i
     if kind == LENGTH and isinstance(element, _PACKABLE):
         while at < to:
             raw, at = wire.read_varint(data, at, to)
-            items.append(_value(element, data, wire.VARINT, raw, -1))
+            items.append(_value(element, data, VARINT, raw, -1))
         return
     value = _value(element, data, kind, at, to)
     items.append(element.zero() if value is None else value)
@@ -120,7 +126,7 @@ def _add_entry(entries: dict[str, Any], element: SchemaNode, data: bytes, start:
     key, value = "", element.zero()
     for number, kind, at, to in wire.fields(data, start, end):
         if number == 1:
-            _expect_length(kind)
+            _expect(kind)
             key = data[at:to].decode()
         elif number == 2 and isinstance(element, ListNode):
             value = []
@@ -135,22 +141,27 @@ def _add_entry(entries: dict[str, Any], element: SchemaNode, data: bytes, start:
 
 def _value(node: SchemaNode, data: bytes, kind: int, at: int, to: int) -> Any:
     """One value; None for a value that is null in JSON."""
-    if isinstance(node, IntegerNode | BooleanNode):
-        if to != -1:
-            raise WireError(f"proto: wrong wireType = {kind}")
-        if isinstance(node, BooleanNode):
-            return at != 0
+    if kind == LENGTH and isinstance(node, ObjectNode):
+        if type(node) is not RepeatedNode or to - at > LONGEST_REPEATED:
+            return _object(node.name, node, data, at, to)
+        if (known := _repeated.get(data[at:to])) is not None:
+            return orjson.loads(known)
+        made = _object(node.name, node, data, at, to)
+        if 0 < len(text := content(made)) <= LONGEST_REPEATED:
+            _repeated.keep(data[at:to], trimmed(text))
+        return made
+    if kind == VARINT and isinstance(node, BooleanNode):
+        return at != 0
+    if isinstance(node, _PACKABLE):
+        _expect(kind, VARINT)
         return wire.signed(at) if node.go_type == "int64" else (at + (1 << 31)) % (1 << 32) - (1 << 31)
     if isinstance(node, NumberNode):
-        if kind != wire.FIXED64:
-            raise WireError(f"proto: wrong wireType = {kind}")
+        _expect(kind, wire.FIXED64)
         number = wire.double(data, at)
         return int(number) if number.is_integer() and abs(number) < _WRITTEN_OUT else number
-    _expect_length(kind)
+    _expect(kind)
     if isinstance(node, StringNode):
         return data[at:to].decode()
-    if isinstance(node, ObjectNode):
-        return _object(node.name, node.name, data, at, to)
     if isinstance(node, BytesNode):
         return b64encode(data[at:to]).decode()
     if isinstance(node, UnionNode):
@@ -162,25 +173,20 @@ def _special(node: SchemaNode, data: bytes, start: int, end: int) -> Any:
     """Types that are messages in protobuf, but scalars or arbitrary values in JSON."""
     parts: dict[int, Any] = {}
     for number, kind, at, to in wire.fields(data, start, end):
+        _expect(kind, _PARTS.get(type(node), {1: LENGTH}).get(number, kind))
         parts[number] = data[at:to] if kind == LENGTH else at
     if isinstance(node, QuantityNode):
-        text = parts.get(1, b"")
-        if not isinstance(text, bytes):
-            raise WireError("proto: wrong wireType for a quantity")
         try:
-            return quantity.canonical(text.decode() or "0")
+            return quantity.canonical(parts.get(1, b"").decode() or "0")
         except ValueError as error:
             raise WireError(str(error)) from None
     if isinstance(node, IntOrStringNode):
         if parts.get(1, 0):
-            return bytes(parts.get(3, b"")).decode()
+            return parts.get(3, b"").decode()
         return (parts.get(2, 0) + (1 << 31)) % (1 << 32) - (1 << 31)
     if isinstance(node, TimeNode):
         return _time(wire.signed(parts.get(1, 0)), wire.signed(parts.get(2, 0)), node.micro) if parts else None
-    raw = parts.get(1, b"")
-    if not isinstance(raw, bytes):
-        raise WireError("proto: wrong wireType for raw bytes")
-    return _raw(raw)
+    return _raw(parts.get(1, b""))
 
 
 def _time(seconds: int, nanos: int, micro: bool) -> str | None:
@@ -188,10 +194,8 @@ def _time(seconds: int, nanos: int, micro: bool) -> str | None:
         moment = _EPOCH + timedelta(seconds=seconds, microseconds=nanos // 1000)
     except OverflowError:
         raise WireError("time out of range") from None
-    if moment == _NO_TIME:
-        return None
-    text = moment.strftime("%Y-%m-%dT%H:%M:%S").rjust(19, "0")
-    return f"{text}.{moment.microsecond:06}Z" if micro else f"{text}Z"
+    text = moment.isoformat(timespec="microseconds" if micro else "seconds")
+    return None if moment == _NO_TIME else text.replace("+00:00", "Z")
 
 
 def _raw(raw: bytes) -> Any:
@@ -227,10 +231,10 @@ def _union(node: UnionNode, data: bytes, start: int, end: int) -> Any:
 
 def encode(node: ObjectNode, obj: dict[str, Any]) -> bytes:
     """The message for an object that has been decoded, or otherwise fits its schema."""
-    return _message(node.name, node.name, obj)
+    return _message(node.name, node, obj)
 
 
-def _message(type_name: str, parent: str, obj: dict[str, Any]) -> bytes:
+def _message(type_name: str, parent: ObjectNode, obj: dict[str, Any]) -> bytes:
     out = []
     for slot in _slots(type_name, parent).values():
         if slot.embedded:
@@ -261,7 +265,7 @@ def _field(number: int, node: SchemaNode, value: Any) -> bytes:
     if isinstance(node, StringNode):
         return wire.length_field(number, value.encode())
     if isinstance(node, ObjectNode):
-        return wire.length_field(number, _message(node.name, node.name, value))
+        return wire.length_field(number, _message(node.name, node, value))
     if isinstance(node, IntegerNode | BooleanNode):
         return wire.number_field(number, int(value))
     if isinstance(node, NumberNode):

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from component_base.varints import varint
 
 VARINT, FIXED64, LENGTH, FIXED32 = 0, 1, 2, 5
+_OF_VARINT, _SIZES = (LENGTH, VARINT), {FIXED64: 8, FIXED32: 4}
 _DOUBLE = struct.Struct("<d")
 _SIGN, _WRAP = 1 << 63, 1 << 64
 
@@ -33,26 +34,21 @@ def read_varint(data: bytes, at: int, end: int) -> tuple[int, int]:
 def fields(data: bytes, at: int, end: int) -> Iterator[tuple[int, int, int, int]]:
     """Number, wire type and range (start, end) of each field; for a varint, `start` is its value and `end` is -1."""
     while at < end:
-        tag, at = read_varint(data, at, end)
+        # Most tags, lengths and numbers have one byte, and need no call.
+        tag, at = (data[at], at + 1) if data[at] < 0x80 else read_varint(data, at, end)
         number, kind = tag >> 3, tag & 7
         if number == 0:
             raise WireError("proto: illegal tag 0")
-        if kind == VARINT:
-            value, at = read_varint(data, at, end)
-            yield number, kind, value, -1
-            continue
-        if kind == LENGTH:
-            size, at = read_varint(data, at, end)
-        elif kind == FIXED64:
-            size = 8
-        elif kind == FIXED32:
-            size = 4
-        else:
+        if kind in _OF_VARINT:
+            size, at = (data[at], at + 1) if at < end and data[at] < 0x80 else read_varint(data, at, end)
+        elif not (size := _SIZES.get(kind, 0)):
             raise WireError(f"proto: illegal wireType {kind}")
-        if size > end - at:
+        if kind == VARINT:
+            yield number, kind, size, -1
+        elif size > end - at:
             raise WireError("unexpected EOF")
-        yield number, kind, at, at + size
-        at += size
+        else:
+            yield number, kind, at, (at := at + size)
 
 
 def signed(value: int) -> int:

@@ -14,7 +14,7 @@ from apimachinery.gvk import GroupVersionKind, version_rank
 from apimachinery.schema import definitions, facts, nodes
 
 #: Longer texts are rare and would take much memory.
-_LONGEST: Final = 16 * 1024
+LONGEST_REPEATED: Final = 16 * 1024
 _VERSION = re.compile(r"\.(v[0-9]+(alpha|beta)?[0-9]*)\.")
 _KINDS = "x-kubernetes-group-version-kind"
 _META = "io.k8s.apimachinery.pkg.apis.meta.v1."
@@ -241,7 +241,7 @@ class RepeatedNode(nodes.ObjectNode):
 
     def decode(self, value: Any, place: nodes.Place, findings: nodes.Findings) -> Any:
         text = b"" if findings.partial else content(value)
-        if not text or len(text) > _LONGEST or b"null" in text:  # infinite numbers are written as null, too
+        if not text or len(text) > LONGEST_REPEATED or b"null" in text:  # infinite numbers are written as null, too
             return super().decode(value, place, findings)
         known = self._known.get(text)
         if known is not None:

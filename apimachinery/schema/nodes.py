@@ -4,7 +4,7 @@ The rules are those of upstream's Go decoder: null is absent, a missing field is
 case-sensitive, a wrong type is an error, an unknown field is reported and dropped.
 """
 
-import re
+import string
 from base64 import b64decode, b64encode
 from collections.abc import Callable
 from functools import cached_property
@@ -21,7 +21,7 @@ _MAX_FINDINGS = 100
 #: Here an empty list of managers is a request to remove all of them. In a template it means nothing.
 _METADATA: Place = (None, "metadata")
 _MANAGERS: Place = (_METADATA, "managedFields")
-_BASE64 = re.compile(r"(?:[A-Za-z0-9+/]{4})*(?:[A-Za-z0-9+/]{2}==|[A-Za-z0-9+/]{3}=)?")
+_BASE64 = f"{string.ascii_letters}{string.digits}+/".encode()
 _RANGES = {"int32": 1 << 31, "int64": 1 << 63}
 
 
@@ -171,9 +171,11 @@ class BytesNode(SchemaNode):
         if type(value) is not str:
             raise Mismatch(value, self.go_type)
         text = value.replace("\n", "").replace("\r", "")
-        if not _BASE64.fullmatch(text):  # Python's decoder also accepts "abcd="
+        # Python's decoder also accepts "abcd=", and a pattern would take milliseconds for one release of Helm.
+        padding = text.encode("ascii", "replace").translate(None, _BASE64).decode()
+        if len(text) % 4 or padding not in ("", "=", "==") or not text.endswith(padding):
             raise DecodeError("illegal base64 data")
-        return b64encode(b64decode(text)).decode()
+        return text[:-4] + b64encode(b64decode(text[-4:])).decode()  # only the end has several spellings
 
     def zero(self) -> Any:
         return ""

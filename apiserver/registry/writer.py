@@ -79,6 +79,8 @@ class Write(Struct, eq=False):
     manage: Callable[[ResourceInfo, Obj, Obj | None, str], None] | None = None
     #: A uid in a patch is a change, which validation refuses; elsewhere it says which object is meant.
     patched: bool = False
+    #: The change only reads the old object and takes no part of it, so it needs no copy.
+    replaces: bool = False
     seen_as: SeenAs | None = None
     #: The verb that was authorised.
     verb: str = ""
@@ -284,7 +286,7 @@ class Writer:
     ) -> Written | None:
         """Returns None if another write was faster. Raises the refusals of admission and validation."""
         old = versions.from_stored(info, entry.copy())
-        new = await change(versions.from_stored(info, entry.copy()))
+        new = await change(old if write.replaces else versions.from_stored(info, entry.copy()))
         if new is None:
             return await self._unchanged(info, entry)
         _keep_identity(info, new, old, write)
@@ -513,7 +515,7 @@ def _complete_changed(
     if request.old is not None and write.seen_as is None:
         _keep_identity(info, obj, request.old, write)
     writing.apply_defaults(info, obj)
-    if not is_sound(obj["metadata"].get("managedFields")):
+    if (left := obj["metadata"].get("managedFields")) != managers and not is_sound(left):
         obj["metadata"]["managedFields"] = managers
         write.warnings.append(_UNSOUND)
 

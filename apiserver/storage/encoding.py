@@ -15,6 +15,7 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import Obj
+from apimachinery.alike import same
 from apimachinery.selectable import Metadata, Plain, Selectable, no_fields, text
 from component_base.free_memory import empty_at_rest
 
@@ -55,17 +56,12 @@ def equal(one: bytes, other: bytes) -> bool:
     # The low half of Adler-32 is the sum of the bytes, in any order. It tells most renewed Leases apart.
     if one == other or len(one) != len(other) or (adler32(one) - adler32(other)) & 0xFFFF:
         return one == other
-    left, right = decode(one), decode(other)
-    return left == right and _sorted(left) == _sorted(right)  # Python alone considers 1 equal to true
+    return same(decode(one), decode(other))
 
 
 def untyped(data: bytes) -> bytes:
     """The object without kind and apiVersion."""
     return b"{" + data[data.index(b'"metadata"') :]
-
-
-def _sorted(value: Any) -> bytes:
-    return orjson.dumps(value, option=orjson.OPT_SORT_KEYS)
 
 
 def replace_revision(data: bytes, revision: int) -> bytes:

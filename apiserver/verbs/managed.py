@@ -81,7 +81,7 @@ async def applier(
     async def change(old: Obj) -> Obj:
         live = old or None
         applied = await versions.decided(
-            info, lambda able: apply.apply(able, live, config, manager, force, now, subresource)
+            info, lambda able: apply.apply(able, live, config, manager, force, now, subresource), len(data)
         )
         del exchange.warnings[mark:]  # warnings of an earlier attempt
         if duplicates and mode == "Strict":

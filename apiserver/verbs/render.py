@@ -55,11 +55,12 @@ class Renderer:
         include = self._include if self._shape.transform == "Table" else ""
         return (self._info.api_version, self._shape.transform, self._shape.version, include, self._shape.media_type)
 
-    def object(self, entry: CacheEntry) -> bytes:
+    def object(self, entry: CacheEntry, columns: bool = True) -> bytes:
         match self._shape.transform:
             case "Table":
-                return self._table(entry, True)
-            case "PartialObjectMetadata":
+                head = self._table_head({"resourceVersion": str(entry.revision)}, columns)
+                return orjson.dumps({**head, "rows": self._rows([entry])})
+            case "PartialObjectMetadata" | "PartialObjectMetadataList":
                 return self._partial_json(entry)
         return self.native(entry)
 
@@ -98,11 +99,7 @@ class Renderer:
         version = self._shape.version
         match self._shape.transform:
             case "Table":
-                return (
-                    self._table_head(metadata, True),
-                    b"rows",
-                    lambda entries: orjson.dumps(self._rows(entries))[1:-1],
-                )
+                return self._table_head(metadata, True), b"rows", lambda some: orjson.dumps(self._rows(some))[1:-1]
             case "PartialObjectMetadata" | "PartialObjectMetadataList":
                 head = {"kind": "PartialObjectMetadataList", "apiVersion": _META[version], "metadata": metadata}
                 item = encoding.untyped if self._shape.is_second_choice else bytes
@@ -127,14 +124,7 @@ class Renderer:
         return orjson.loads(self.native(entry))
 
     def event(self, kind: str, entry: CacheEntry, first: bool) -> bytes:
-        match self._shape.transform:
-            case "Table":
-                data = self._table(entry, first)
-            case "PartialObjectMetadata" | "PartialObjectMetadataList":
-                data = self._partial_json(entry)
-            case _:
-                data = self.native(entry)
-        return self._frame(kind, data)
+        return self._frame(kind, self.object(entry, first))
 
     def _frame(self, kind: str, data: bytes) -> bytes:
         if self._shape.media_type == PROTOBUF:
@@ -159,10 +149,6 @@ class Renderer:
             case _ if node := type_of(self._info.group, self._info.version, self._info.kind):
                 node.complete(obj)
         return self._frame("BOOKMARK", orjson.dumps(obj))
-
-    def _table(self, entry: CacheEntry, columns: bool) -> bytes:
-        head = self._table_head({"resourceVersion": str(entry.revision)}, columns)
-        return orjson.dumps({**head, "rows": self._rows([entry])})
 
     def _table_head(self, metadata: Obj, columns: bool) -> Obj:
         head = {"kind": "Table", "apiVersion": _META[self._shape.version], "metadata": metadata}

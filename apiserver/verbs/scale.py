@@ -3,6 +3,7 @@
 import dataclasses
 import functools
 import inspect
+from copy import deepcopy
 from typing import Any
 
 from apimachinery import Obj, errors, names
@@ -18,7 +19,6 @@ from apiserver.verbs import decode, managed, patch
 from apiserver.verbs.core import Core, field_validation, write_of
 from apiserver.verbs.get import read
 from apiserver.verbs.render import virtual
-from apiserver.verbs.update import fresh
 from kinds.core.namespace import standard_finalizer
 from kinds.parts.metadata import METADATA, object_meta
 
@@ -47,7 +47,7 @@ async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 
             def replaced(live: Obj) -> Obj:
                 check_preconditions(info, live["metadata"], wanted["metadata"].get("uid") or None)
-                return fresh(wanted)
+                return deepcopy(wanted)
 
             await _write(core, exchange, info, kind, write, replaced)
         case "patch":
@@ -89,7 +89,7 @@ async def _write(
     async def change(old: Obj) -> Obj:
         live = scale_of(info, old)
         live["metadata"]["managedFields"] = scale_fields.seen(info, old)
-        made = wanted(fresh(live))
+        made = wanted(deepcopy(live))
         scale = await made if inspect.isawaitable(made) else made
         if not is_applied:
             record(kind, scale, live, "scale")

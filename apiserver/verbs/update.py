@@ -19,23 +19,20 @@ async def update(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     await write.turn
     body = await decode.read_object(exchange, info)
     decode.settle_names(exchange, info, body, target.name, named=True)
+    unused, text = [body], orjson.dumps(body)
 
     async def change(old: Obj) -> Obj:
+        body = unused.pop() if unused else orjson.loads(text)  # each attempt changes its own in place
         # If the uid is wrong, the writer refuses the update. That error comes before the one about the resourceVersion.
         is_other = old and (body["metadata"].get("uid") or old["metadata"].get("uid")) != old["metadata"].get("uid")
         if old and not is_other and target.subresource in ("", "status"):
             decode.require_version(info, body)
-        return fresh(body)
+        return body
 
-    write.size = exchange.body_size
+    write.size, write.replaces = exchange.body_size, True
     write.manage = managed.recorder(exchange, core.clock)
     creates = info.strategy.created_by_put and not target.subresource
     create = partial(may, core, exchange, "create") if creates else None
     written = await core.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
     await write.turn
     await exchange.answer_json(201 if written.created else 200, core.renderer(exchange, info).object(written.entry))
-
-
-def fresh(body: Obj) -> Obj:
-    """A copy for one attempt, since admission and strategies change it in place."""
-    return orjson.loads(orjson.dumps(body))

@@ -1,6 +1,5 @@
 """Checks what schemas say of values besides their types: items that must differ, and resources within resources."""
 
-import json
 from collections.abc import Iterator
 from typing import Any
 
@@ -10,15 +9,17 @@ from apimachinery.fields import Errors, Path, duplicate, invalid, required
 from apimachinery.gvk import split_api_version
 from apimachinery.schema.nodes import DecodeError, Findings
 from kinds.custom.schema import Schema
+from kinds.custom.validate import sorted_json
 from kinds.parts.metadata import object_meta
 
 
 def _below(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Any, Schema | None, Path]]:
-    """The fields or items of a value, each with its schema and place."""
+    """The fields or items of a value that have parts, each with its schema and place."""
     if isinstance(value, dict):
         for name, item in value.items():
-            yield item, schema.child(name), path.child(name) if name in schema.properties else path.key(name)
-    elif isinstance(value, list):
+            if isinstance(item, (dict, list)):
+                yield item, schema.child(name), path.child(name) if name in schema.properties else path.key(name)
+    elif isinstance(value, list) and schema.items and (schema.items.has_lists or schema.items.has_resources):
         for place, item in path.items(value):
             yield item, schema.items, place
 
@@ -30,7 +31,7 @@ def check(value: Any, schema: Schema | None, path: Path) -> Errors:
     if isinstance(value, list) and schema.list_type == "set":
         yield from [duplicate(path.index(index), value[index]) for index in _repeated(value)]
     elif isinstance(value, list) and schema.list_type == "map":
-        odd = [(place, item) for place, item in path.items(value) if not isinstance(item, dict | None)]
+        odd = [(path.index(at), one) for at, one in enumerate(value) if not (isinstance(one, dict) or one is None)]
         if odd:
             yield invalid(*odd[0], "must be an object for an array of list-type map")
         else:
@@ -42,10 +43,10 @@ def check(value: Any, schema: Schema | None, path: Path) -> Errors:
 
 def _repeated(items: list[Any]) -> list[int]:
     """The indexes of repeated values."""
-    seen: dict[str, int] = {}
+    seen: dict[bytes, int] = {}
     found = []
     for index, item in enumerate(items):
-        text = json.dumps(item, sort_keys=True)
+        text = sorted_json(item)
         seen[text] = seen.get(text, 0) + 1
         if seen[text] == 2:
             found.append(index)

@@ -21,23 +21,18 @@ def pruned(value: Any, schema: Schema | None, findings: Findings | None, root: b
     At the root and in embedded resources, kind, apiVersion and metadata are known fields. Raises DecodeError for
     invalid metadata of an embedded resource; without `findings` its invalid fields are removed, as from what is stored.
     """
-    unknown: list[str] = []
-    nested = Findings()
-    walk = _Walk(unknown, nested, findings is not None and findings.partial, is_stored=findings is None)
+    walk = _Walk(findings is not None and findings.partial, is_stored=findings is None)
     result = walk.value(value, schema, None, root)
-    if findings is None:
-        return result
-    findings.unknown += [f'unknown field "{place}"' for place in sorted(unknown)]
-    findings.unknown += nested.unknown
+    if findings is not None:
+        findings.unknown += [f'unknown field "{place}"' for place in sorted(walk.unknown)] + walk.nested.unknown
     return result
 
 
 class _Walk:
-    def __init__(self, unknown: list[str], findings: Findings, keeps_nulls: bool, is_stored: bool) -> None:
-        self._unknown = unknown
-        self._findings = findings
-        self._keeps_nulls = keeps_nulls
-        self._is_stored = is_stored
+    def __init__(self, keeps_nulls: bool, is_stored: bool) -> None:
+        self._keeps_nulls, self._is_stored = keeps_nulls, is_stored
+        self.unknown: list[str] = []
+        self.nested = Findings()
 
     def value(self, value: Any, schema: Schema | None, place: Place, resource: bool = False, free: bool = False) -> Any:
         """`free`: the value is an item of a list that keeps unknown fields, so it keeps them, too."""
@@ -49,7 +44,10 @@ class _Walk:
             resource = resource or schema.embedded
         if kind is dict:
             return self._object(value, schema, place, resource, free)
-        return self._list(value, schema, place, free)
+        items = schema.items if schema is not None else None
+        if items is None and free:
+            return self._kept(value, place)
+        return [self.value(item, items, (place, index), free=free) for index, item in enumerate(value)]
 
     def _kept(self, value: Any, place: Place) -> Any:
         """A copy of a value without a schema."""
@@ -75,33 +73,19 @@ class _Walk:
                         with suppress(DecodeError):
                             result.setdefault(name, {}).update(self._meta(name, {field: part}, place))
                 continue
-            known = schema.properties.get(name) if schema is not None else None
-            if known is None and schema is not None:
-                if schema.additional is not None:
-                    known = schema.additional if isinstance(schema.additional, Schema) else None
-                elif free:
-                    result[name] = self._kept(item, (place, name))
-                    continue
-                else:
-                    self._drop(name, place)
-                    continue
-            elif known is None:
-                self._drop(name, place)
-                continue
-            judged = self._keeps_nulls and known is not None and known.types  # without a type, no rule looks at null
-            if item is not None or judged or known is None or known.nullable or known.has_default:
-                result[name] = self.value(item, known, (place, name))
+            if schema is not None and (known := schema.properties.get(name, schema.additional)) is not None:
+                if type(item) is str:
+                    result[name] = item
+                elif isinstance(known, bool):
+                    result[name] = self.value(item, None, (place, name))
+                # Without a type, no rule looks at null.
+                elif item is not None or known.nullable or known.has_default or (self._keeps_nulls and known.types):
+                    result[name] = self.value(item, known, (place, name))
+            elif schema is not None and free:
+                result[name] = self._kept(item, (place, name))
+            elif place is not None or name not in META_FIELDS:
+                self.unknown.append(render((place, name)))
         return result
-
-    def _list(self, value: list[Any], schema: Schema | None, place: Place, free: bool) -> list[Any]:
-        items = schema.items if schema is not None else None
-        if items is None and free:
-            return [self._kept(item, (place, index)) for index, item in enumerate(value)]
-        return [self.value(item, items, (place, index), free=free) for index, item in enumerate(value)]
-
-    def _drop(self, name: str, place: Place) -> None:
-        if place is not None or name not in META_FIELDS:
-            self._unknown.append(render((place, name)))
 
     def _meta(self, name: str, item: Any, place: Place) -> Any:
         if place is None:  # the object's own metadata, which is decoded elsewhere
@@ -111,7 +95,7 @@ class _Walk:
                 raise DecodeError(f"{render((place, name))}: Invalid value: {item!r}: must be a string")
             return item
         try:
-            return decode_metadata(item or {}, (place, name), self._findings)
+            return decode_metadata(item or {}, (place, name), self.nested)
         except DecodeError as error:
             here = render((place, name))
             wrong = str(error).replace(f"{here}.", "")  # it is named once, before the value
@@ -132,7 +116,7 @@ def _number(value: float, place: Place) -> float:
 
 def fill(value: Any, schema: Schema | None) -> None:
     """Adds defaults in place: for absent fields, and for null if null is not allowed."""
-    if schema is None:
+    if schema is None or not schema.fills:
         return
     if type(value) is dict:
         for name, one in schema.properties.items():

@@ -12,6 +12,7 @@ LIST_TYPE, LIST_KEYS, MAP_TYPE = "x-kubernetes-list-type", "x-kubernetes-list-ma
 RULES = "x-kubernetes-validations"
 #: Fields that every object has, without a schema.
 META_FIELDS = frozenset(("apiVersion", "kind", "metadata"))
+_PLAIN = {"string": str, "boolean": bool}
 NOTHING: "dict[str, Schema]" = {}
 
 
@@ -20,10 +21,10 @@ class Schema:
 
     __slots__ = (
         "additional", "all_of", "any_of", "compiled", "default", "embedded", "enum", "exclusive_maximum",
-        "exclusive_minimum", "format", "has_default", "has_lists", "has_resources", "has_rules", "items", "list_keys",
-        "list_type", "map_type", "max_items", "max_length", "max_properties", "maximum", "min_items", "min_length",
-        "min_properties", "minimum", "multiple_of", "negated", "nullable", "one_of", "pattern", "preserve",
-        "properties", "required", "rules", "said_format", "types",
+        "exclusive_minimum", "fills", "format", "has_default", "has_lists", "has_resources", "has_rules", "items",
+        "list_keys", "list_type", "map_type", "max_items", "max_length", "max_properties", "maximum", "min_items",
+        "min_length", "min_properties", "minimum", "multiple_of", "negated", "nullable", "one_of", "pattern", "plain",
+        "preserve", "properties", "required", "rules", "said_format", "types",
     )  # fmt: skip
 
     def __init__(self, raw: Obj) -> None:
@@ -42,13 +43,24 @@ class Schema:
         #: For `rules/walk.py`, which keeps the compiled rules here as long as the schema lives.
         self.compiled: Any = None
         self._limits(raw)
-        self._parts(raw)
+        self.properties = {name: Schema(one) for name, one in (raw.get("properties") or {}).items()} or NOTHING
+        items, more = raw.get("items"), raw.get("additionalProperties")
+        self.items: Schema | None = Schema(items) if isinstance(items, dict) else None
+        self.additional: Schema | bool | None = Schema(more) if isinstance(more, dict) else more
+        self.all_of = tuple(Schema(one) for one in raw.get("allOf") or ())
+        self.any_of = tuple(Schema(one) for one in raw.get("anyOf") or ())
+        self.one_of = tuple(Schema(one) for one in raw.get("oneOf") or ())
+        self.negated: Schema | None = Schema(raw["not"]) if isinstance(raw.get("not"), dict) else None
         below = list(self.below())
         #: Whether this node or one below it has rules, keyed lists or sets, or embedded resources; otherwise checks can
         #: stop here.
         self.has_rules: bool = bool(self.rules) or any(one.has_rules for one in below)
         self.has_lists: bool = self.list_type in ("map", "set") or any(one.has_lists for one in below)
         self.has_resources: bool = self.embedded or any(one.has_resources for one in below)
+        #: Whether a node below it has a default.
+        self.fills: bool = any(one.has_default or one.fills for one in below)
+        #: Every value of this Python type is valid, as most fields say nothing more; None if there is no such type.
+        self.plain = _PLAIN.get(kind) if raw.keys() <= {"type", "description", "default"} else None
 
     def _limits(self, raw: Obj) -> None:
         #: The format as written in the schema, even if the server does not know it.
@@ -69,19 +81,6 @@ class Schema:
         self.min_properties: int | None = raw.get("minProperties")
         self.required: tuple[str, ...] = tuple(raw.get("required") or ())
 
-    def _parts(self, raw: Obj) -> None:
-        self.properties: dict[str, Schema] = {
-            name: Schema(one) for name, one in (raw.get("properties") or {}).items()
-        } or NOTHING
-        items = raw.get("items")
-        self.items: Schema | None = Schema(items) if isinstance(items, dict) else None
-        more = raw.get("additionalProperties")
-        self.additional: Schema | bool | None = Schema(more) if isinstance(more, dict) else more
-        self.all_of = tuple(Schema(one) for one in raw.get("allOf") or ())
-        self.any_of = tuple(Schema(one) for one in raw.get("anyOf") or ())
-        self.one_of = tuple(Schema(one) for one in raw.get("oneOf") or ())
-        self.negated: Schema | None = Schema(raw["not"]) if isinstance(raw.get("not"), dict) else None
-
     def below(self) -> "Iterator[Schema]":
         """The schemas of fields and items, without alternatives."""
         yield from self.properties.values()
@@ -92,10 +91,7 @@ class Schema:
 
     def child(self, name: str) -> "Schema | None":
         """The schema of a field, None if there is none."""
-        found = self.properties.get(name)
-        if found is None and isinstance(self.additional, Schema):
-            return self.additional
-        return found
+        return self.properties.get(name, self.additional if isinstance(self.additional, Schema) else None)
 
 
 def copied(value: Any) -> Any:

@@ -7,7 +7,10 @@ import json
 import math
 import re
 from collections.abc import Iterable
+from itertools import chain
 from typing import Any, Final
+
+import msgspec
 
 from apimachinery.alike import same
 from apimachinery.fields import (
@@ -30,6 +33,7 @@ ABSENT: Final = object()
 _JSON_TYPES = {bool: "boolean", str: "string", int: "integer", float: "number", list: "array", dict: "object"}
 _NUMERIC_FORMATS = {"integer": "int64", "number": "float64"}
 _NOWHERE = Path()
+sorted_json = msgspec.json.Encoder(order="sorted").encode
 _FLOAT32 = 3.4028234663852886e38
 
 
@@ -39,7 +43,7 @@ def validate(value: Any, schema: Schema, before: Any = ABSENT, below: str = "") 
     `below` is the path of the field that `schema` describes, if it is not the whole object.
     """
     found = Validator(below).check(value, schema, "", before)
-    return [one for place, one in enumerate(found) if one not in found[:place]]
+    return list({(one.kind, str(one)): one for one in found}.values())
 
 
 class Validator:
@@ -58,33 +62,30 @@ class Validator:
 
     def check(self, value: Any, schema: Schema, path: str, before: Any) -> list[FieldError]:
         found: list[FieldError] = []
+        kind = type(value)
+        if kind is schema.plain or (before is not ABSENT and same(value, before)):
+            return found
         if value is None:
             if schema.types and not schema.nullable:
                 found.append(self._type_error(path, ",".join(schema.types), "null"))
             if schema.enum:
                 found.append(self._enum_error(path, value, schema.enum))
         else:
-            if schema.types or schema.format:
+            if (schema.types or schema.format) and _JSON_TYPES[kind] not in schema.types:
                 self._type(value, schema, path, found)
             if schema.all_of or schema.any_of or schema.one_of or schema.negated is not None:
                 self._alternatives(value, schema, path, found)
-            self._by_type(value, schema, path, before, found)
+            if kind is dict:
+                self._object(value, schema, path, before, found)
+            elif kind is list:
+                self._list(value, schema, path, before, found)
+            elif kind is str:
+                self._string(value, schema, path, found)
+            elif kind is not bool:
+                self._number(value, schema, path, found)
             if schema.enum and not any(same(value, one) for one in schema.enum):
                 found.append(self._enum_error(path, value, schema.enum))
-        if found and is_unchanged(value, before, schema):
-            return []
-        return found
-
-    def _by_type(self, value: Any, schema: Schema, path: str, before: Any, found: list[FieldError]) -> None:
-        kind = type(value)
-        if kind is str:
-            self._string(value, schema, path, found)
-        elif kind is dict:
-            self._object(value, schema, path, before, found)
-        elif kind is list:
-            self._list(value, schema, path, before, found)
-        elif kind is not bool:
-            self._number(value, schema, path, found)
+        return [] if found and is_unchanged(value, before, schema) else found
 
     # -- Types
 
@@ -92,21 +93,15 @@ class Validator:
         return type_invalid(self._path(path), actual, f"{path} in body must be of type {wanted}: {quote(actual)}")
 
     def _type(self, value: Any, schema: Schema, path: str, found: list[FieldError]) -> None:
-        actual = _JSON_TYPES[type(value)]
-        types, wanted = schema.types, schema.format
-        numeric = "number" in types or "integer" in types
-        converts = (actual == "number" and "integer" in types and float(value).is_integer()) or (
-            actual == "integer" and "number" in types
-        )
-        texts = actual in ("string", "array")
-        if wanted and not texts:
-            own = _NUMERIC_FORMATS.get(actual, "")
-            if not (actual in types or own == wanted or converts):
-                found.append(self._type_error(path, wanted, own))
-                return
-        if not numeric and wanted and texts:
+        """For a value whose type is none of the schema's."""
+        actual, types, wanted = _JSON_TYPES[type(value)], schema.types, schema.format
+        is_whole = actual == "number" and value.is_integer()
+        if (is_whole and "integer" in types) or (actual == "integer" and "number" in types):
             return
-        if actual not in types and not converts:
+        is_text, own = actual in ("string", "array"), _NUMERIC_FORMATS.get(actual, "")
+        if wanted and not is_text and own != wanted:
+            found.append(self._type_error(path, wanted, own))
+        elif not (wanted and is_text) or "number" in types or "integer" in types:
             found.append(self._type_error(path, ",".join(types), actual))
 
     def _enum_error(self, path: str, value: Any, allowed: Iterable[Any]) -> FieldError:
@@ -144,10 +139,9 @@ class Validator:
 
     def _list(self, value: list[Any], schema: Schema, path: str, before: Any, found: list[FieldError]) -> None:
         if schema.items is not None:
-            former = correlated(value, before, schema) if isinstance(before, list) else None
+            former = correlated(value, before, schema) if isinstance(before, list) else [ABSENT] * len(value)
             for index, item in enumerate(value):
-                old = former[index] if former is not None else ABSENT
-                found += self.check(item, schema.items, f"{path}[{index}]", old)
+                found += self.check(item, schema.items, f"{path}[{index}]", former[index])
         place, size = self._path(path), len(value)
         if schema.min_items is not None and size < schema.min_items:
             text = f"{path} in body should have at least {int(schema.min_items)} items"
@@ -156,23 +150,23 @@ class Validator:
             found.append(too_many(place, size, int(schema.max_items)))
 
     def _object(self, value: dict[str, Any], schema: Schema, path: str, before: Any, found: list[FieldError]) -> None:
-        place, size = self._path(path), len(value)
+        size = len(value)
         if schema.min_properties is not None and size < schema.min_properties:
             text = f"{path} in body should have at least {int(schema.min_properties)} properties"
-            found.append(invalid(place, size, text))
+            found.append(invalid(self._path(path), size, text))
         if schema.max_properties is not None and size > schema.max_properties:
-            found.append(too_many(place, size, int(schema.max_properties)))
+            found.append(too_many(self._path(path), size, int(schema.max_properties)))
         former = before if isinstance(before, dict) else {}
         if schema.additional is not None and schema.additional is not True:
             for name, item in value.items():
                 if name in schema.properties:
                     continue
                 if schema.additional is False:
-                    found.append(invalid(place, name, f"{path}.{name} in body is a forbidden property"))
+                    found.append(invalid(self._path(path), name, f"{path}.{name} in body is a forbidden property"))
                 else:
                     found += self.check(item, schema.additional, f"{path}.{name}", former.get(name, ABSENT))
         for name, one in schema.properties.items():
-            if name in value:
+            if name in value and type(value[name]) is not one.plain:
                 inner = f"{path}.{name}" if path else name
                 found += self.check(value[name], one, inner, former.get(name, ABSENT))
         for name in schema.required:
@@ -188,13 +182,10 @@ class Validator:
         if schema.one_of:
             self._one(value, schema.one_of, path, found, several=False)
         if schema.all_of:
-            good = 0
-            for one in schema.all_of:
-                verdict = self.check(value, one, path, ABSENT)
-                good += not verdict
-                found += verdict
-            if good < len(schema.all_of):
-                tail = "" if good else ". None validated"
+            verdicts = [self.check(value, one, path, ABSENT) for one in schema.all_of]
+            found += chain(*verdicts)
+            if any(verdicts):
+                tail = ". None validated" if all(verdicts) else ""
                 found.append(self._composite(f"{quote(path)} must validate all the schemas (allOf){tail}"))
         if schema.negated is not None and not self.check(value, schema.negated, path, ABSENT):
             found.append(self._composite(f"{quote(path)} must not validate the schema (not)"))
@@ -233,15 +224,12 @@ def correlated(new: list[Any], old: list[Any], schema: Schema) -> list[Any]:
     """The old state of each item; only items of keyed lists have one."""
     if schema.list_type != "map" or not schema.list_keys:
         return [ABSENT] * len(new)
-    former: dict[str, Any] = {}
-    for item in old:
-        if isinstance(item, dict):
-            former.setdefault(_key(item, schema), item)
+    former = {_key(item, schema): item for item in reversed(old) if isinstance(item, dict)}  # the first one counts
     return [former.get(_key(item, schema), ABSENT) if isinstance(item, dict) else ABSENT for item in new]
 
 
-def _key(item: dict[str, Any], schema: Schema) -> str:
-    return json.dumps([item.get(name) for name in schema.list_keys], sort_keys=True)
+def _key(item: dict[str, Any], schema: Schema) -> bytes:
+    return sorted_json([item.get(name) for name in schema.list_keys])
 
 
 def _out_of_range(value: float, schema: Schema, path: str) -> str:

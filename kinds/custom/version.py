@@ -154,9 +154,7 @@ class CustomVersion:
         if self.scale is not None:
             found += [*self.scale.check_spec(obj), *self.scale.check_status(obj)]
         found += lists.check_embedded(obj, schema, Path())
-        if old is ABSENT or not any(lists.check(old, schema, Path())):
-            found += lists.check(obj, schema, Path())
-        return [*found, *self._rules(obj, old, found)]
+        return self._with_rules(obj, old, found)
 
     def validate_status_update(self, obj: Obj, old: Obj) -> Errors:
         found: list[FieldError] = []
@@ -166,18 +164,19 @@ class CustomVersion:
             found += validate(obj["status"], status, old.get("status", ABSENT), "status")
         if self.scale is not None:
             found += self.scale.check_status(obj)
+        return self._with_rules(obj, old, found)
+
+    def _with_rules(self, obj: Obj, old: Any, found: list[FieldError]) -> Errors:
+        """Adds repeated items, unless the old object had some, too; then what the rules in CEL say."""
+        schema = self.schema
         repeated = [*lists.check(obj, schema, Path())]
         if repeated and not any(lists.check(old, schema, Path())):
             found += repeated
-        return [*found, *self._rules(obj, old, found)]
-
-    def _rules(self, obj: Obj, old: Any, found: list[FieldError]) -> Errors:
-        schema = self.schema
         if schema is None or not schema.has_rules:
-            return []
+            return found
         if any(error.kind in _BLOCKING for error in found):
-            return [invalid(Path(), None, _BLOCKED)]
-        return list(walk.walk(schema, obj, old, Path()))
+            return [*found, invalid(Path(), None, _BLOCKED)]
+        return [*found, *walk.walk(schema, obj, old, Path())]
 
     def warnings(self, obj: Obj, old: Obj | None) -> list[str]:
         """Warnings about an object: new finalizers whose names have no domain."""

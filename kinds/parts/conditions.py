@@ -36,8 +36,10 @@ def is_set(node: SchemaNode, name: str) -> Test:
 
 
 def condition(node: SchemaNode, text: str) -> Test:
-    tests = [(_test(node, name, sign, other), not no) for no, name, sign, other in _TERM.findall(text)]
-    return lambda holder: all(test(holder) == wanted for test, wanted in tests)
+    first, _, rest = text.partition("&")
+    no, *term = _TERM.findall(first)[0]
+    test, wanted, others = _test(node, *term), not no, condition(node, rest) if rest else None
+    return lambda holder: test(holder) == wanted and (others is None or others(holder))
 
 
 def _test(node: SchemaNode, name: str, sign: str, other: str) -> Test:

@@ -155,9 +155,11 @@ def _struct(node: ObjectNode, parts: Parts, around: tuple[SchemaNode, ...]) -> C
     def judge(value: Obj, old: Any, path: Path) -> list[FieldError]:
         found: list[FieldError] = []
         for name, check, may_lack in checks:
+            if may_lack and name not in value:
+                continue
             now, before = value.get(name), old if old is NEW else (old or {}).get(name)
             if not (now is None and may_lack) and (old is NEW or not same(now, before)):
-                found += check(now, before, path.child(name))
+                found += check(now, before, path if path is _NOWHERE else path.child(name))
         for rule in rules:
             found += rule(value, path)
         return found
@@ -254,7 +256,8 @@ def _field(
             return found
         if most and len(value) > int(most[0]):
             return [*found, too_many(path, len(value), int(most[0]))]
-        found += [error for rule in rules for error in rule(value, path)]
+        for rule in rules:
+            found += rule(value, path)
         return found + below(value, NEW if old is None else old, path) if below else found
 
     return check, not (missing or fixed or monotonic) and bool(skips or empty)

@@ -222,12 +222,12 @@ def _profiles(annotations: Obj, spec: Obj, containers: list[tuple[Obj, Path]], p
 def _variables(variables: Sequence[Obj], path: Path) -> Warnings:
     """A repeated name is only fine if its new value uses the old one."""
     seen: set[str] = set()
-    for place, one in path.child("env").items(variables):
+    for index, one in enumerate(variables):
         name, value = one["name"], one.get("value") or ""
         reference = f"$({name})"
         if name in seen and (one.get("valueFrom") is not None or value == reference or reference not in value):
             detail = f"hides previous definition of {quote(name)}, which may be dropped when using apply"
-            yield f"{place}: {detail}"
+            yield f"{path.child('env').index(index)}: {detail}"
         seen.add(name)
 
 

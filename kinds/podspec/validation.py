@@ -221,12 +221,11 @@ def _system(spec: Obj, path: Path) -> Errors:
 def _file_key_volumes(spec: Obj, path: Path) -> Errors:
     known = {volume.get("name"): volume for volume in spec.get("volumes") or ()}
     for container, place in each_container(spec, path):
-        for spot, variable in place.each(container, "env"):
-            reference = (variable.get("valueFrom") or {}).get("fileKeyRef")
-            if reference is None:
+        for index, variable in enumerate(container.get("env") or ()):
+            if (reference := (variable.get("valueFrom") or {}).get("fileKeyRef")) is None:
                 continue
             name = reference.get("volumeName") or ""
-            where = spot.child("valueFrom", "fileKeyRef", "volumeName")
+            where = place.child("env").index(index).child("valueFrom", "fileKeyRef", "volumeName")
             if name not in known:
                 yield not_found(where, name)
             elif known[name].get("emptyDir") is None:

@@ -70,7 +70,8 @@ def update(pod: Obj, old: Obj) -> Errors:
     found += wrong
     if wrong and spec.get("activeDeadlineSeconds") is not None:
         return found
-    found += _tolerations(spec.get("tolerations") or [], before.get("tolerations") or [])
+    if found or spec.get("tolerations") != before.get("tolerations"):  # otherwise they have just passed
+        found += _tolerations(spec.get("tolerations") or [], before.get("tolerations") or [])
     gates = {gate.get("name") for gate in before.get("schedulingGates") or ()}
     for place, gate in SPEC.each(spec, "schedulingGates"):
         if gate.get("name") not in gates:

@@ -74,10 +74,10 @@ class _Walk:
             before = old if isinstance(old, dict) else {}
             for name, item in value.items():
                 known = schema.child(name)
-                if known is not None:
+                if known is not None and known.has_rules:
                     place = path.child(name) if name in schema.properties else path.key(name)
                     yield from self.node(known, item, before.get(name, ABSENT), place, unchanged=unchanged)
-        elif isinstance(value, list) and schema.items is not None:
+        elif isinstance(value, list) and schema.items is not None and schema.items.has_rules:
             if isinstance(old, list):
                 unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
                 items = correlated(value, old, schema)

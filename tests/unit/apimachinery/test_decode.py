@@ -200,10 +200,17 @@ def test_a_day_that_a_month_lacks_is_not_stored() -> None:
     assert " for month" in found
 
 
-@pytest.mark.parametrize("text", ["***", "a", "abcdab", "ab=", "ab=c", "abcd=", "ab\ncd!", "ab==abcd", "abc-"])
+@pytest.mark.parametrize(
+    "text", ["***", "a", "abcdab", "ab=", "ab=c", "abcd=", "ab\ncd!", "ab==abcd", "abc-", "a===", "abcé"]
+)
 def test_bytes_must_be_base64(text: str) -> None:
     secret = body({"apiVersion": "v1", "kind": "Secret", "data": {"a": text}})
     assert complaint(require("v1", "secrets"), secret).endswith(": illegal base64 data")
+
+
+@pytest.mark.parametrize(("text", "stored"), [("", ""), ("YWJj\r\nZA==", "YWJjZA=="), ("YWJjZB==", "YWJjZA==")])
+def test_bytes_are_stored_in_one_spelling(text: str, stored: str) -> None:
+    assert decode(require("v1", "secrets"), body({"data": {"a": text}})).obj["data"] == {"a": stored}
 
 
 def test_null_is_absent_and_lists_and_maps_keep_zero_values() -> None:

@@ -160,6 +160,28 @@ def test_damaged_bytes_are_refused_and_nothing_else() -> None:
             continue
 
 
+@pytest.mark.parametrize(
+    ("way", "wrong"),
+    [
+        ((2, 1, 4), wire.number_field(1, 1) + wire.number_field(3, 5)),  # a number as the name of a targetPort
+        ((2, 1, 4), wire.length_field(2, b"80")),
+        ((1, 8), wire.length_field(1, b"noon")),  # a creationTimestamp
+    ],
+)
+def test_parts_of_ports_and_times_must_have_their_wire_types(way: tuple[int, ...], wrong: bytes) -> None:
+    for number in reversed(way):
+        wrong = wire.length_field(number, wrong)
+    with pytest.raises(protobuf.WireError, match="wrong wireType"):
+        protobuf.decode(protobuf.close_envelope("v1", "Service", wrong))
+
+
+def test_senders_of_equal_specs_each_get_their_own() -> None:
+    for _ in range(3):
+        pod = protobuf.decode(protobuf.encode(POD))
+        assert pod == POD
+        pod["spec"]["containers"][0]["name"] = "changed"
+
+
 def test_endless_nesting_is_refused() -> None:
     schema = b""
     for _ in range(3000):

@@ -10,6 +10,7 @@ from apimachinery import Obj
 from kinds.custom.schema import Schema
 from kinds.custom.validate import ABSENT, validate
 from kinds.custom.version import CustomVersion
+from tests.steps import lines_run
 
 
 def complaints(schema: Obj, value: Any, before: Any = ABSENT) -> list[str]:
@@ -251,3 +252,14 @@ def test_finalizers_that_may_collide_are_warned_of() -> None:
         f'metadata.finalizers: "example.com": prefer a domain-qualified finalizer name including a path (/) {tail}',
         f'metadata.finalizers: "mine": prefer a domain-qualified finalizer name {tail}',
     ]
+
+
+def test_ten_times_the_errors_take_ten_times_the_work() -> None:
+    schema = {"type": "array", "items": {"type": "string"}}
+    assert lines_run(lambda: complaints(schema, [1] * 500)) < 11 * lines_run(lambda: complaints(schema, [1] * 50))
+
+
+def test_unchanged_parts_are_not_checked_again_but_true_is_not_1() -> None:
+    schema = {"type": "array", "items": {"type": "integer"}}
+    assert lines_run(lambda: complaints(schema, [1] * 5000, [1] * 5000)) < 5000
+    assert complaints(schema, [True], [1])

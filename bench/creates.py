@@ -7,18 +7,19 @@ turns lets each side finish what its creates have left.
 The disk is that of the folder for temporary files: with TMPDIR=/dev/shm an fsync takes no time.
 """
 
+import os
 import time
+from base64 import b64encode
+from collections.abc import Callable
 from contextlib import ExitStack
 
 import uvloop
 
-from apimachinery import Obj
+from apimachinery import Obj, protobuf
 from bench import beside, lean_http
 from bench.applications import MAPS, PODS
 from bench.plane import Plane, started
 
-#: Objects in a turn.
-COUNT = 1000
 #: Many have as much: 4 KB as they are stored.
 POD = {
     "schedulerName": "nobody",
@@ -35,42 +36,46 @@ POD = {
     ],
     "volumes": [{"name": "settings", "configMap": {"name": "app"}}],
 }
-#: Connections, and what is created.
-CASES: list[tuple[int, str, str, Obj]] = [
-    (32, "ConfigMaps", MAPS, {"data": {"key": "x" * 200}}),
-    (16, "pods", PODS, {"spec": POD}),
-    (1, "ConfigMaps", MAPS, {"data": {"key": "x" * 200}}),
-]
-#: Creates in a second, and milliseconds of CPU that the whole plane spent on each.
-Figures = tuple[float, float]
+MAP, RELEASE = {"data": {"key": "x" * 200}}, {"data": {"release": b64encode(os.urandom(150_000)).decode()}}
+#: Connections, objects in a turn, their path, and the body for a name.
+Case = tuple[int, int, str, Callable[[str], Obj | bytes]]
 
 
-async def turn(plane: Plane, connections: int, path: str, body: Obj, name: str) -> Figures:
-    before = sum(plane.cpu().values())
-    rate = await lean_http.rate(
-        plane.config,
-        connections,
-        COUNT,
-        lambda c, n: c.prepared("POST", path, {"metadata": {"name": f"{name}-{n}"}, **body}),
-    )
-    return rate, (sum(plane.cpu().values()) - before) / COUNT * 1000
+def named(name: str, **more: object) -> Obj:
+    return {"metadata": {"name": name}, **more}
+
+
+#: The apiserver checks equal specs only once (`apimachinery/alike.py`), and stores JSON: the later cases are harder.
+CASES: dict[str, Case] = {
+    "ConfigMaps": (32, 1000, MAPS, lambda name: named(name, **MAP)),
+    "equal pods": (16, 1000, PODS, lambda name: named(name, spec=POD)),
+    "a lone ConfigMap": (1, 1000, MAPS, lambda name: named(name, **MAP)),
+    "equal pods, protobuf": (16, 400, PODS, lambda name: protobuf.encode(named(name, kind="Pod", spec=POD))),
+    "pods that differ": (16, 400, PODS, lambda name: named(name, spec=POD | {"hostname": name})),
+    "Secrets of 150 KB": (4, 50, MAPS.replace("configmaps", "secrets"), lambda name: named(name, **RELEASE)),
+}
+
+
+def turn(plane: Plane, case: Case) -> tuple[float, float]:
+    """Creates in a second, and milliseconds of CPU that the whole plane spent on each."""
+    time.sleep(1.0)
+    (connections, count, path, body), name, before = case, f"m{time.time_ns() // 10**8:x}", sum(plane.cpu().values())
+    rate = lean_http.rate(plane.config, connections, count, lambda c, n: c.prepared("POST", path, body(f"{name}-{n}")))
+    return uvloop.run(rate), (sum(plane.cpu().values()) - before) / count * 1000
 
 
 def main() -> None:
-    given = beside.options(__doc__, turns=4).parse_args()
+    given = beside.options(__doc__, turns=9).parse_args()
     with ExitStack() as stack:
         planes = []
         for upstream in [None, given.upstream.resolve()] if given.upstream else [None]:
             planes.append(stack.enter_context(started(upstream, elects=True)))
             planes[-1].start_scheduler()
         time.sleep(5.0)  # services still load what they need
-        print(f"{'connections':16}{'ours':>10}{'CPU ms':>8}{'upstream':>12}{'CPU ms':>8}{'ratio':>8}{'CPU':>8}")
-        for connections, what, path, body in CASES:
-            sides: list[list[Figures]] = [[] for _ in planes]
-            for number in range(given.turns):
-                for plane, side in zip(planes, sides, strict=True):
-                    time.sleep(1.0)
-                    side.append(uvloop.run(turn(plane, connections, path, body, f"m{connections}-{number}")))
-            found = [beside.medians(side) for side in sides]
+        print(f"{'connections':26}{'ours':>10}{'CPU ms':>8}{'upstream':>12}{'CPU ms':>8}{'ratio':>8}{'CPU':>8}")
+        for what, case in CASES.items():
+            turns = [[turn(plane, case) for plane in planes] for _ in range(given.turns)]
+            found, each = [*map(beside.medians, zip(*turns, strict=True))], [one[0][0] / one[-1][0] for one in turns]
             row = "  ".join(f"{rate:8.0f}/s{cpu:8.2f}" for rate, cpu in found)
-            print(f"{connections:<4}{what:12}{row}{beside.ratios(found, 0, 1)}", flush=True)
+            spread = f"  (turns: {min(each):.1f} to {max(each):.1f})" if given.upstream else ""
+            print(f"{case[0]:<4}{what:22}{row}{beside.ratios(found, 0, 1)}{spread}", flush=True)

@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
+from apimachinery.decode import JSON, PROTOBUF
 from kubeclient.kubeconfig import KubeConfig
 
 
@@ -25,9 +26,11 @@ class LeanConnection:
     #: Opens it once more: a server with several processes sends clients away now and then.
     again: Callable[[], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]]
 
-    def prepared(self, method: str, path: str, body: Any = None, content_type: str = "application/json") -> bytes:
-        content = json.dumps(body).encode() if body is not None else b""
-        kind = f"Content-Type: {content_type}\r\n" if content else ""
+    def prepared(self, method: str, path: str, body: Any = None, content_type: str = JSON) -> bytes:
+        """Bytes are protobuf, and their sender prefers that in answers, as client-go does."""
+        content, kind = body or b"", f"Content-Type: {PROTOBUF}\r\nAccept: {PROTOBUF}, {JSON}\r\n" if body else ""
+        if not isinstance(body, bytes | None):
+            content, kind = json.dumps(body).encode(), f"Content-Type: {content_type}\r\n"
         head = f"{method} {path} HTTP/1.1\r\nHost: {self.host}\r\n{kind}Content-Length: {len(content)}\r\n\r\n"
         return head.encode() + content
 

@@ -7,16 +7,16 @@ fails afterwards leaves its charge behind until the quota controller counts agai
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
-from weakref import WeakValueDictionary
 
 from msgspec import to_builtins
 
 from apimachinery import Obj
-from apimachinery.errors import StatusError, tolerate
+from apimachinery.errors import StatusError
 from apiserver.admission.chain import CORE, Parts, Plugin, refuse
 from apiserver.ports import AdmissionRequest, Operation
+from component_base.tasks import spawn
 from kinds.core import quota
 from kinds.podspec.resources import Amounts, amounts
 from kinds.resources import require
@@ -57,7 +57,8 @@ class ResourceQuota(Plugin):
         super().__init__(parts)
         self._limited: Counter[str] = Counter()
         self._demands: Sequence[LimitedResource] = ()
-        self._lines: WeakValueDictionary[tuple[str, str], WaitingCharges] = WeakValueDictionary()
+        #: By namespace and name of a quota that is being written: the changes for its next write, and who awaits them.
+        self._waiting: dict[tuple[str, str], dict[Change, asyncio.Future[None]]] = {}
         self._objects.on_change(QUOTAS, self._count)
 
     def configure(self, data: bytes) -> None:
@@ -107,44 +108,35 @@ class ResourceQuota(Plugin):
             return {**current, "status": {**status, "used": used}}
 
         key = stored["metadata"]["namespace"], stored["metadata"]["name"]
-        line = self._lines.setdefault(key, WaitingCharges())
-        await line.write(change, partial(self._objects.update_raw, QUOTAS, *key))
+        if key not in self._waiting:  # in a task of its own, so that no request's time-out ends it for the others
+            spawn(self._write_waiting(key), "charge a quota")
+        await self._waiting.setdefault(key, {}).setdefault(change, asyncio.get_running_loop().create_future())
 
-
-class WaitingCharges:
-    """The changes of one quota. Of writes that overlap, all but one would be made again; one after the other, each
-    would wait for the disk. So whoever is next writes for all who wait.
-    """
-
-    def __init__(self) -> None:
-        self._turn = asyncio.Lock()
-        #: Each with a list that gets its outcome once that is stored: a refusal or None.
-        self._waiting: dict[Change, list[StatusError | None]] = {}
-
-    async def write(self, change: Change, update: Callable[[Change], Awaitable[object]]) -> None:
-        """Raises the StatusError of this `change` only. If `update` fails or is cancelled, the others try again."""
-        outcomes: dict[Change, StatusError | None] = {}
+    async def _write_waiting(self, key: tuple[str, str]) -> None:
+        """One write for all who wait. Of writes that overlap, all but one would be made again; one after the other,
+        each would wait for the disk.
+        """
+        refusals: dict[Change, Exception] = {}
 
         def change_all(current: Obj) -> Obj:
-            for one in self._waiting:
+            refusals.clear()  # they were about an older state
+            for change, answer in batch.items():
                 try:
-                    current, outcomes[one] = one(current), None
+                    current = current if answer.cancelled() else change(current)
                 except StatusError as error:
-                    outcomes[one] = error
+                    refusals[change] = error
             return current
 
-        own = self._waiting[change] = []
-        try:
-            async with self._turn:
-                with tolerate(404):  # deleted meanwhile, so it limits nothing
-                    if not own:
-                        await update(change_all)
-                    for one, outcome in outcomes.items():
-                        self._waiting.pop(one, []).append(outcome)
-        finally:
-            self._waiting.pop(change, None)
-        if own and own[0]:
-            raise own[0]
+        while batch := self._waiting.pop(key):
+            self._waiting[key] = {}
+            try:
+                await self._objects.update_raw(QUOTAS, *key, change_all)
+            except Exception as error:  # noqa: BLE001 - all fail: if it was stored, a second try would charge them twice
+                is_deleted = isinstance(error, StatusError) and error.code == 404  # so it limits nothing
+                refusals = {} if is_deleted else dict.fromkeys(batch, error)
+            for change, answer in batch.items():
+                if not answer.cancelled():
+                    answer.set_exception(refusals[change]) if change in refusals else answer.set_result(None)
 
 
 class Charge:

@@ -392,25 +392,25 @@ class TestResourceQuota:
         assert ["exceeded quota" in str(one) for one in answers] == [False] * 20 + [True] * 3
         assert (self.used(objects), tries) == ({"count/configmaps": "20"}, 1)
 
-    @pytest.mark.parametrize("trouble", [asyncio.CancelledError, TimeoutError])
-    async def test_nobody_passes_on_a_shared_write_that_has_failed(
-        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch, trouble: type[BaseException]
+    @pytest.mark.parametrize("is_lost", [False, True])
+    async def test_nobody_is_charged_twice_if_a_request_ends_or_the_stores_answer_is_lost(
+        self, objects: MemoryObjects, chain: Chain, monkeypatch: pytest.MonkeyPatch, is_lost: bool
     ) -> None:
-        self.quota(objects, {"pods": "2"})
-        troubles = [trouble]
+        self.quota(objects, {"pods": "3"})
 
-        async def fail_once(*about: Any) -> Obj:
+        async def troubled(*about: Any) -> None:
             await asyncio.sleep(0)
-            if troubles:
-                about[-1](objects.get(*about[:-1]))
-                raise troubles.pop()
-            return await objects.update(*about)
+            await objects.update(*about)
+            asked[0].cancel()
+            await asyncio.sleep(0)
+            if is_lost:
+                raise TimeoutError
 
-        monkeypatch.setattr(objects, "update_raw", fail_once)
-        asked = [admit(chain, request("pods", pod())) for _ in range(4)]
+        monkeypatch.setattr(objects, "update_raw", troubled)
+        asked = [asyncio.ensure_future(admit(chain, request("pods", pod()))) for _ in range(3)]
         answers = await asyncio.gather(*asked, return_exceptions=True)
-        assert [isinstance(one, BaseException) for one in answers] == [True, False, False, True]
-        assert self.used(objects) == {"pods": "2"}
+        assert [isinstance(one, BaseException) for one in answers] == [True, is_lost, is_lost]
+        assert self.used(objects) == {"pods": "3"}
 
     async def test_what_a_second_quota_refuses_is_given_back(self, objects: MemoryObjects, chain: Chain) -> None:
         self.quota(objects, {"pods": "5"}, name="a")

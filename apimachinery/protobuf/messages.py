@@ -1,5 +1,6 @@
 """Converts objects to protobuf messages and back, by the schema's types and the table of field numbers."""
 
+import math
 from base64 import b64decode, b64encode
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
@@ -158,6 +159,8 @@ def _value(node: SchemaNode, data: bytes, kind: int, at: int, to: int) -> Any:
     if isinstance(node, NumberNode):
         _expect(kind, wire.FIXED64)
         number = wire.double(data, at)
+        if not math.isfinite(number):
+            raise WireError(f"unsupported value: {number}")
         return int(number) if number.is_integer() and abs(number) < _WRITTEN_OUT else number
     _expect(kind)
     if isinstance(node, StringNode):

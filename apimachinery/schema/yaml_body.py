@@ -10,6 +10,7 @@ from typing import Any
 
 import yaml
 
+from apimachinery.alike import content
 from apimachinery.schema.json_body import SyntaxProblem, whole_number
 
 _Base: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
@@ -70,6 +71,9 @@ _Loader.add_constructor("tag:yaml.org,2002:bool", lambda loader, node: node.valu
 _Loader.add_constructor("tag:yaml.org,2002:int", _integer)
 _Loader.add_constructor("tag:yaml.org,2002:float", _float)
 _Loader.add_constructor("tag:yaml.org,2002:merge", lambda loader, node: node.value)  # `<<` that is no key
+# JSON has no dates, sets and pairs: their tags say nothing.
+for _tag, _as in {"timestamp": "str", "set": "map", "omap": "seq", "pairs": "seq"}.items():
+    _Loader.add_constructor(f"tag:yaml.org,2002:{_tag}", _Base.yaml_constructors[f"tag:yaml.org,2002:{_as}"])
 _Loader.add_constructor(
     "tag:yaml.org,2002:binary", lambda loader, node: b64decode(node.value).decode("utf-8", "replace")
 )
@@ -94,7 +98,9 @@ def parse(data: bytes) -> tuple[Any, list[str]]:
             return None, []
         _check_size(node)
         repeated = _repeated_keys(node)
-        return _plain(loader.construct_document(node)), repeated
+        if not content(value := _plain(loader.construct_document(node))):
+            raise ValueError("exceeded max depth")  # it could not be stored
+        return value, repeated
     except yaml.YAMLError as error:
         raise SyntaxProblem(_explain(error)) from None
     except (RecursionError, ValueError) as error:

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from apimachinery import timestamps
-from apimachinery.decode import decode, decode_options, typed
+from apimachinery.decode import decode, decode_options, parse, typed
 from apimachinery.errors import StatusError
 from apimachinery.gvk import GroupVersionKind
 from apimachinery.resources import ResourceInfo
@@ -438,6 +438,12 @@ kind: ignored
         "application/yaml",
     ).obj
     assert scalars["metadata"] == {"name": "x", "generation": 1000, "labels": {"t": "12:30", "b": "yes", "m": "<<"}}
+
+
+def test_yaml_gives_only_what_json_can_hold() -> None:
+    tagged = b"[!!timestamp 2020-01-01, !!set {a}, !!pairs [a: 1], !!omap [a: 1]]"
+    assert parse(tagged, "application/yaml")[0] == ["2020-01-01", {"a": None}, [{"a": 1}], [{"a": 1}]]
+    assert "exceeded max depth" in complaint(PODS, b"a: " + b"[" * 280 + b"]" * 280, "application/yaml")
 
 
 def test_yaml_bombs_and_bad_yaml_are_refused() -> None:

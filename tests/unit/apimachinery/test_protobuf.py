@@ -205,3 +205,9 @@ def test_every_served_kind_has_field_numbers() -> None:
 
     by_kind = types().by_kind
     assert [info.group_resource for info in RESOURCES if not facts.of(by_kind[info.gvk].name)] == []
+
+
+def test_numbers_that_json_lacks_are_refused() -> None:
+    version = {"schema": {"openAPIV3Schema": {"maximum": float("inf")}}}
+    with pytest.raises(protobuf.WireError, match="unsupported value"):
+        protobuf.decode(protobuf.encode(OTHERS[4] | {"spec": {"versions": [version]}}))

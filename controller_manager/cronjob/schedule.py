@@ -84,7 +84,7 @@ def due(found: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> Du
         last = since if missed_in_all == 0 else now
     following = schedule.next(last, zone)  # `@every` counts from its last start
     again = max(following + MARGIN - now, MARGIN) if following is not None else None
-    return Due(at, again, missed > MANY)
+    return Due(at, again, at is not None and missed > MANY)
 
 
 def latest(schedule: cron.Schedule, zone: tzinfo, since: float, now: float) -> tuple[float | None, int]:

@@ -277,3 +277,9 @@ def test_a_time_that_somebody_sets_back_stays_while_its_job_is_active() -> None:
     crons.put(CRONS, {**crons.objects[CRONS, "report"], "status": earlier})
     crons.round()
     assert crons.state == earlier
+
+
+def test_missed_moments_are_not_told_if_none_is_made_up() -> None:
+    crons = Crons(schedule="* 8 * * *")
+    crons.now += 5 * HOUR
+    assert crons.step(KEY).is_empty

@@ -15,7 +15,7 @@ import asyncio
 import itertools
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
 from pathlib import Path
@@ -43,6 +43,7 @@ NODES_FOR_A_POD = 50
 NODES_FOR_A_NAMESPACE = 100
 CLIENTS, CLIENT_SECONDS = 30, 0.2
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
+SLICES = "/apis/discovery.k8s.io/v1/endpointslices?"
 
 _decode = msgspec.json.Decoder(Pod).decode
 
@@ -74,6 +75,7 @@ class Load:
         self._free: dict[int | None, asyncio.Queue[LeanConnection]] = defaultdict(asyncio.Queue)
         self._leases: dict[int, bytes] = {}
         self._born: dict[str, float] = {}
+        self._steps: set[tuple[str, str]] = set()
         self.running = 0
 
     def use(self, connections: list[LeanConnection], node: int | None = None) -> None:
@@ -137,15 +139,23 @@ class Load:
         if number >= lifetime:
             await self.ask("delete a pod", "DELETE", f"{PODS}/p-{number - lifetime}")
 
+    def reached(self, pod: str, step: str) -> None:
+        if (pod, step) not in self._steps:
+            self._steps.add((pod, step))
+            self.times[f"a pod until {step}"].append(time.monotonic() - self._born[pod])
+
     async def observe(self, since: str) -> None:
-        seen: set[tuple[str, str]] = set()
         async for event in followed(self._client, PODS, since):
             pod = _decode(event.object)
-            name = pod.metadata.name
-            for what, reached in (("bound", pod.spec.nodeName), ("running", pod.status.phase == "Running")):
-                if reached and (name, what) not in seen:
-                    seen.add((name, what))
-                    self.times[f"a pod until {what}"].append(time.monotonic() - self._born[name])
+            if pod.spec.nodeName:
+                self.reached(pod.metadata.name, "bound")
+            if pod.status.phase == "Running":
+                self.reached(pod.metadata.name, "running")
+
+    async def proxy(self, connection: LeanConnection) -> None:
+        async for event in connection.watch(SLICES):
+            for endpoint in event["object"].get("endpoints") or ():
+                self.reached(endpoint["targetRef"]["name"], "proxied")
 
     async def read_and_write(self, number: int) -> None:
         """What the busy clients do, one after the other."""
@@ -175,7 +185,7 @@ async def lasting(load: Load, client: RestClient, nodes: int, each: int) -> None
         await asyncio.sleep(0.1)
 
 
-async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slower: float) -> Iterator[str]:
+async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slower: float, proxies: bool) -> list[str]:
     """The lines of the table. All that the load does by the clock takes it `slower` times as long."""
     pods = max(1, nodes // NODES_FOR_A_POD)
     async with (
@@ -200,6 +210,8 @@ async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slow
             load.use([asking], node)
             group.create_task(load.renew(node))  # a server closes connections that begin with silence
             tasks.append(group.create_task(load.kubelet(node, watching)))
+            for one in await stack.enter_async_context(opened(plane.config, 1)) if proxies else ():
+                tasks.append(group.create_task(one.drain(SLICES) if node else load.proxy(one)))
         await lasting(load, client, nodes, pods_each)
         if slower > 1:
             confine(plane, CORES, 1 / slower)
@@ -224,7 +236,7 @@ async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slow
         for what, t in times.items()
     ]
     found += [f"{name:24}{(after[name] - before[name]) / took * 100:8.0f} %{memory[name]:10.0f} MB" for name in after]
-    return iter(found)
+    return found
 
 
 def main() -> None:
@@ -233,6 +245,7 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=30.0, help="how long to measure each")
     parser.add_argument("--pods-per-node", type=int, default=0, help="pods that are there all the time")
     parser.add_argument("--slower", type=float, default=1.0, help="so many times, on a machine without the load")
+    parser.add_argument("--proxies", action="store_true", help="each node also watches all EndpointSlices")
     parser.add_argument("--upstream", type=Path, help="folder of upstream's programs, to measure these beside ours")
     given = parser.parse_args()
     for nodes, upstream in itertools.product(given.nodes, (None, given.upstream) if given.upstream else (None,)):
@@ -243,9 +256,6 @@ def main() -> None:
             plane.start_scheduler()
             who = f"{nodes} nodes, {'upstream' if upstream else 'ours'}"
             print(f"\n{who:27}rate      median  99th centile;  CPU and memory of services", flush=True)
-            print(
-                *uvloop.run(measure(plane, nodes, given.pods_per_node, given.seconds, given.slower)),
-                sep="\n",
-                flush=True,
-            )
+            lines = uvloop.run(measure(plane, nodes, given.pods_per_node, given.seconds, given.slower, given.proxies))
+            print(*lines, sep="\n", flush=True)
         release()

@@ -69,6 +69,12 @@ class LeanConnection:
         await self.reader.readexactly(0 if whole else 2)
         return total
 
+    async def drain(self, path: str) -> None:
+        """Watches as client-go does, and drops the events."""
+        request = self.prepared("GET", f"{path}&watch=true&timeoutSeconds=3600")
+        await self.length(request.replace(b"\r\n", f"\r\nAccept: {PROTOBUF}, {JSON}\r\n".encode(), 1))
+        raise RuntimeError(f"the server has ended a watch of {path}: the load would be too light from here on")
+
     async def watch(self, path: str) -> AsyncIterator[dict[str, Any]]:
         """Events until the server ends the watch."""
         self.writer.write(self.prepared("GET", f"{path}&watch=true&timeoutSeconds=3600"))

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Hashable, Iterable
+from collections import deque
+from collections.abc import Callable, Hashable, Iterable, Sized
 from itertools import chain
 from typing import Protocol
 
@@ -51,6 +52,8 @@ class Watcher:
         self.closed = False
         #: The revision up to which it has got all events, if the server has closed it in good order.
         self.complete = 0
+        #: All watches that get the same events.
+        self.group: Sized = ()
         #: Whether no event has been rendered for this watch yet.
         self.first = True
         #: Called for each event while somebody looks at the traffic.
@@ -212,6 +215,7 @@ class WatchHub:
         if self._stop is None:
             self._stop = self._cache.listen(self._hear)
         found[0].watchers.add(watcher)
+        watcher.group = found[0].watchers
         return found[0]
 
     def _places(self, hint: Hint | None) -> set[WatchGroup]:
@@ -284,6 +288,9 @@ PATIENCE = 3
 #: The event loop's timers have whole milliseconds and may fire this early; that still counts as the tick they were set
 #: for.
 EARLY_SECONDS = 0.001
+#: Watches of larger groups, such as all nodes' proxies, take turns: so many are written to between pauses of a tick.
+#: Otherwise writes would grow with nodes times changes, and each step of a request would wait for thousands of them.
+CROWD = 64
 
 
 class Pace:
@@ -317,6 +324,7 @@ class Beat:
 
     def __init__(self) -> None:
         self._due: dict[float, list[Watcher]] = {}
+        self._queue: deque[Watcher] = deque()
         #: Kept, since looking up the running loop is a system call.
         self._loop: asyncio.AbstractEventLoop | None = None
 
@@ -339,5 +347,17 @@ class Beat:
         due.append(watcher)
 
     def _strike(self, at: float) -> None:
+        is_serving = bool(self._queue)
         for watcher in self._due.pop(at):
-            watcher.speak()
+            if len(watcher.group) > CROWD:
+                self._queue.append(watcher)
+            else:
+                watcher.speak()
+        if self._queue and not is_serving:
+            self._serve()
+
+    def _serve(self) -> None:
+        for _ in range(min(CROWD, len(self._queue))):
+            self._queue.popleft().speak()
+        if self._queue:
+            asyncio.get_running_loop().call_later(TICK_SECONDS, self._serve)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 
 import pytest
 
 from apiserver.storage.watchers import (
+    CROWD,
     EARLY_SECONDS,
     FRAME_TICKS,
     FRAMES,
@@ -16,7 +18,10 @@ from apiserver.storage.watchers import (
     Beat,
     Pace,
     Watcher,
+    WatchGroup,
+    WatchHub,
 )
+from tests.unit.apiserver.test_storage import loaded, value
 
 FRAME_SECONDS = FRAME_TICKS * TICK_SECONDS
 
@@ -165,3 +170,20 @@ async def test_a_broken_connection_ends_its_own_watch_only() -> None:
     assert await asyncio.gather(*waiting) == [True, False]
     assert [one.closed for one in watchers] == [True, False]
     assert [data for _, data in sound.sent] == [b"x"]
+
+
+@pytest.mark.looptime(True)
+async def test_a_crowd_takes_turns_and_others_do_not_wait_for_it() -> None:
+    cache, beat, lone, crowd = loaded(), Beat(), Connection(), [Connection() for _ in range(10 * CROWD)]
+    hub, waiting = WatchHub(cache), []
+    for one in (*crowd, lone):
+        watcher = Watcher(beat, one)
+        hub.join(one is lone, lambda: WatchGroup(bool, lambda _, entry, first: b"%d;" % entry.revision), watcher)
+        waiting.append(asyncio.ensure_future(watcher.wait(3.0)))
+    for revision in range(20, 40):
+        await asyncio.sleep(0.01)
+        cache.apply("a/x", value("x"), revision, 0, 0.0)
+    await asyncio.gather(*waiting)
+    assert [data for _, data in lone.sent] == (events := [b"%d;" % revision for revision in range(20, 40)])
+    assert {b"".join(data for _, data in one.sent) for one in crowd} == {b"".join(events)}
+    assert max(Counter(at for one in crowd for at, _ in one.sent).values()) == CROWD

@@ -35,6 +35,16 @@ nodes:
   roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: 'system:node-proxier'}
   subjects:
   - {kind: Group, name: 'system:node-agents', apiGroup: rbac.authorization.k8s.io}
+# The proxies and DNS servers of all nodes are one flow, or their lists after a restart would fill the users' queues.
+- apiVersion: flowcontrol.apiserver.k8s.io/v1
+  kind: FlowSchema
+  metadata: {name: skiff-node-agents}
+  spec:
+    matchingPrecedence: 900
+    priorityLevelConfiguration: {name: workload-low}
+    rules:
+    - subjects: [{kind: Group, group: {name: 'system:node-agents'}}]
+      resourceRules: [{verbs: [list, watch], apiGroups: ['*'], resources: ['*'], clusterScope: true, namespaces: ['*']}]
 # To enforce NetworkPolicies without reading pods, which contain secrets (docs/decisions/0020).
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRole

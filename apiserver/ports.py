@@ -174,6 +174,10 @@ class Objects(Protocol):
 
     def list(self, info: ResourceInfo, namespace: str = "") -> Sequence[Obj]: ...
 
+    def lazily(self, info: ResourceInfo, namespace: str) -> tuple[int, Iterator[Obj]]:
+        """How many `list` has, and these, each decoded only when it is its turn. The reader may wait in between."""
+        return len(found := self.list(info, namespace)), iter(found)
+
     def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         """The objects of a namespace whose label has this value; found by an index."""
 

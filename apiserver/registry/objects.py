@@ -38,6 +38,9 @@ class StoredObjects(Objects):
             return []
         return [entry.shared() for entry in cache.whole(namespace if info.namespaced else "")]
 
+    def lazily(self, info: ResourceInfo, namespace: str) -> tuple[int, Iterator[Obj]]:
+        return len(entries := self._feed.cache(info).whole(namespace)), (entry.peek() for entry in entries)
+
     def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         found = self._feed.cache(info).hinted(namespace, "", ("label", label, value))
         return [entry.shared() for entry in found if entry.labels.get(label) == value]

@@ -1,14 +1,16 @@
 """Lists: the revision to answer from, the entries that belong to it, and the start of the next page."""
 
 import base64
-from collections.abc import Callable
+import heapq
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, NamedTuple
 
 import orjson
 
 from apimachinery import errors
-from apiserver.storage.cache import CacheEntry, Hint, ResourceCache, total
+from apiserver.storage.cache import CacheEntry, Change, Hint, ResourceCache, total
 from apiserver.storage.feed import Feed, too_large
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import EtcdClient, prefix_end
@@ -113,20 +115,20 @@ class Lister:
         return page(cache, query, after, cache.at(self._feed.revision))
 
     async def _exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
-        """Reads this revision from the cache if that still shows it, otherwise from the store.
+        """Reads this revision from the cache if that still has all changes since, otherwise from the store.
 
         Raises StatusError 410 if the store has compacted the revision, even if nothing has changed since: the answer
         must not depend on what this server still remembers.
         """
         await self._feed.reached(revision, cache)
-        if cache.revision <= revision:
+        if cache.floor <= revision:
             try:
                 with self._feed.times.of("get", cache.prefix):
                     await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
             except RpcError as error:
                 raise _past(error, query, revision, self._feed.revision) from None
-        if cache.revision <= revision:  # it may have changed while we asked the store
-            return page(cache, query, after, revision)
+        if (later := cache.since(revision)) is not None:  # only now: it may have changed while we asked the store
+            return page(cache, query, after, revision, later)
         return await self._stored(cache, query, after, revision)
 
     async def _stored(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
@@ -151,15 +153,18 @@ class Lister:
             start = result.kvs[-1].key + b"\0"
 
 
-def page(cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
-    """Reads the present state from the cache."""
-    matches = query.matches
-    if matches is None and not query.limit and not after:
-        return Page(cache.whole(query.namespace), revision, known_size=cache.size(query.namespace))
-    if query.hint is not None:
-        entries = cache.hinted(query.namespace, after, query.hint)
-    else:
-        entries = cache.within(query.namespace, after)
+def page(cache: ResourceCache, query: ListQuery, after: str, revision: int, later: Sequence[Change] = ()) -> Page:
+    """Reads the cache's state as it was before the `later` changes, which come oldest first (KEP-4988)."""
+    matches, namespace = query.matches, query.namespace
+    if matches is None and not query.limit and not after and not later:
+        return Page(cache.whole(namespace), revision, known_size=cache.size(namespace))
+    entries: Iterable[CacheEntry]
+    entries = cache.within(namespace, after) if query.hint is None else cache.hinted(namespace, after, query.hint)
+    prefix, by_key = namespace and f"{namespace}/", attrgetter("key")
+    then = {key: one.previous for one in reversed(later) if (key := one.entry.key) > after and key.startswith(prefix)}
+    if then:
+        restored = sorted([one for one in then.values() if one is not None], key=by_key)
+        entries = heapq.merge((one for one in entries if one.key not in then), restored, key=by_key)
     if not query.limit:
         return Page([e for e in entries if matches is None or matches(e)], revision)
     found: list[CacheEntry] = []
@@ -167,7 +172,8 @@ def page(cache: ResourceCache, query: ListQuery, after: str, revision: int) -> P
         if matches is not None and not matches(entry):
             continue
         if len(found) == query.limit:
-            rest = None if matches else cache.count(query.namespace, found[-1].key)
+            grown = sum((key in cache.entries) - (old is not None) for key, old in then.items() if key > found[-1].key)
+            rest = None if matches else cache.count(namespace, found[-1].key) - grown
             return Page(found, revision, Token(revision, _start(query, found[-1])), rest)
         found.append(entry)
     return Page(found, revision)

@@ -165,7 +165,8 @@ def selection(exchange: Exchange, info: ResourceInfo, indexer: Indexer) -> Selec
 
 
 def _hint(labels: Selector, wanted: list[tuple[str, bool, str]]) -> Hint | None:
-    exact = [(name, value) for name, equal, value in wanted if equal]
+    # Nearly all pods run, so the labels by which each autoscaler asks for its running ones tell more.
+    exact = [(name, value) for name, equal, value in wanted if equal and (name, value) != ("status.phase", "Running")]
     if exact:  # names and uids select fewer objects than kinds and phases do
         name, value = min(exact, key=lambda one: not one[0].lower().endswith(("name", "uid")))
         return "field", name, value

@@ -11,7 +11,6 @@ from apiserver.request import body
 from apiserver.request.exchange import Exchange
 from apiserver.request.head import is_true
 from apiserver.request.queries import number_of
-from apiserver.storage.cache import CacheEntry
 from apiserver.verbs.core import Core, may, write_of
 from apiserver.verbs.list import answer_page, read_page
 
@@ -91,15 +90,18 @@ async def delete_collection(core: Core, exchange: Exchange, info: ResourceInfo) 
         raise errors.invalid("meta.k8s.io", "DeleteOptions", "", [invalid(Path(deletion.UNREAD), True, detail)])
     page = await read_page(core, exchange, info)
     advise(exchange, info, options)
-    room = asyncio.Semaphore(WORKERS)
+    left, failures = iter(page.entries), []
 
-    async def remove(entry: CacheEntry) -> None:
-        async with room:
-            with errors.tolerate(404):
-                await core.writer.delete(info, entry.namespace, entry.name, options, write)
+    async def remove() -> None:  # a task for each of 100,000 Events would hold up all other requests
+        for entry in left:
+            try:
+                with errors.tolerate(404):
+                    await core.writer.delete(info, entry.namespace, entry.name, options, write)
+            except Exception as error:  # noqa: BLE001 - the first is raised once all other objects have had their turn
+                failures[1:] = [error]
+            await asyncio.sleep(0)  # refusals and dry runs may never wait
 
-    results = await asyncio.gather(*(remove(entry) for entry in page.entries), return_exceptions=True)
-    for result in results:
-        if result is not None:
-            raise result
+    await asyncio.gather(*(remove() for _ in page.entries[:WORKERS]))
+    if failures:
+        raise failures[0]
     await answer_page(core, exchange, info, page)

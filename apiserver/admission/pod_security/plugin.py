@@ -7,6 +7,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
+from itertools import islice
 from types import MappingProxyType
 from typing import Literal, NamedTuple
 
@@ -17,6 +18,7 @@ from apiserver.admission.pod_security import baseline, restricted
 from apiserver.admission.pod_security.subject import Subject, Violation
 from apiserver.ports import AdmissionRequest
 from component_base.tallies import Counter
+from component_base.turns import next_turn
 from kinds.resources import require
 from serving.config_file import Strict, decode
 from serving.version import VERSION
@@ -69,7 +71,7 @@ class PodSecurity(Plugin):
     async def validate(self, request: AdmissionRequest) -> None:
         kind, pod = (request.info.group, request.info.plural), request.obj
         if kind == (CORE, "namespaces"):
-            self._validate_namespace(request, request.new)
+            await self._validate_namespace(request, request.new)
             return
         for key in TEMPLATES.get(kind, ()):
             pod = (pod or {}).get(key)
@@ -109,7 +111,7 @@ class PodSecurity(Plugin):
             raise errors.internal(f"failed to lookup namespace {quote(namespace)}")
         return policy_of(found["metadata"].get("labels") or {}, self._defaults)[0]
 
-    def _validate_namespace(self, request: AdmissionRequest, namespace: Obj) -> None:
+    async def _validate_namespace(self, request: AdmissionRequest, namespace: Obj) -> None:
         policy, wrong = policy_of(namespace["metadata"].get("labels") or {}, self._defaults)
         if request.old is None:
             before, wrong_before = None, None
@@ -126,19 +128,21 @@ class PodSecurity(Plugin):
             request.warnings.append(f"{what} ({', '.join(named)}) will be ignored")
             return
         if before is not None:
-            request.warnings += self._pods_that_violate(namespace["metadata"]["name"], policy.enforce)
+            request.warnings += await self._pods_that_violate(namespace["metadata"]["name"], policy.enforce)
 
-    def _pods_that_violate(self, namespace: str, standard: Standard) -> list[str]:
-        pods = self._objects.list(require("v1", "pods"), namespace)
+    async def _pods_that_violate(self, namespace: str, standard: Standard) -> list[str]:
+        count, pods = self._objects.lazily(require("v1", "pods"), namespace)
         by_reason: dict[str, list[str]] = {}
-        for pod in pods[:MOST_PODS]:
+        for number, pod in enumerate(islice(pods, MOST_PODS), 1):
+            if number % 20 == 0:
+                await next_turn()
             found = violations(pod, standard)
             if found and pod["spec"].get("runtimeClassName") not in self._exempt.runtimeClasses:
                 reason = ", ".join(one.reason for one in found)
                 by_reason.setdefault(reason, []).append(pod["metadata"]["name"])
         warnings = []
-        if len(pods) > MOST_PODS:
-            seen = f"the first {MOST_PODS} of {len(pods)} existing pods"
+        if count > MOST_PODS:
+            seen = f"the first {MOST_PODS} of {count} existing pods"
             warnings.append(f"new PodSecurity enforce level only checked against {seen}")
         if by_reason:
             warnings.append(

@@ -259,6 +259,8 @@ def test_other_representations(api: httpx.Client, namespace: str) -> None:
     assert table["rows"][0]["object"]["kind"] == "PartialObjectMetadata"
     partial = api.get(f"{path}/p", headers={"accept": "application/json;as=PartialObjectMetadata;v=v1;g=meta.k8s.io"})
     assert set(partial.json()) == {"kind", "apiVersion", "metadata"}
+    many = "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"
+    assert api.get(f"{path}/p", headers={"accept": many}).status_code == 406
     assert api.get(path, headers={"accept": "image/png"}).status_code == 406
 
 

@@ -166,6 +166,14 @@ class TestPodSecurity:
             "a (and 2 other pods): host namespaces",
         ]
 
+    async def test_others_go_on_while_many_pods_are_checked(self, objects: MemoryObjects, chain: Chain) -> None:
+        for number in range(100):
+            objects.put("pods", f"p{number}", "web", spec={"containers": []})
+        old, other = {"metadata": {"name": "web"}}, asyncio.ensure_future(asyncio.sleep(0))
+        new = {"metadata": {"name": "web", "labels": {"pod-security.kubernetes.io/enforce": "baseline"}}}
+        await admit(chain, request("namespaces", new, old=old, operation=Operation.UPDATE, namespace=""))
+        assert other.done()
+
     async def test_labels_must_make_sense(self, chain: Chain) -> None:
         obj = {"metadata": {"name": "x", "labels": {"pod-security.kubernetes.io/enforce": "strict"}}}
         error = await refused(chain, request("namespaces", obj, namespace=""))

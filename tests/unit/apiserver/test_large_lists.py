@@ -1,11 +1,21 @@
 """A page costs what it holds, not what the cluster holds."""
 
+from dataclasses import replace
+from random import Random
+from types import SimpleNamespace
+from typing import Any
+
 import pytest
 
 from apiserver.storage.cache import ResourceCache
 from apiserver.storage.encoding import Indexer
-from apiserver.storage.listing import ListQuery, page
+from apiserver.storage.feed import Feed
+from apiserver.storage.listing import EXACT, Lister, ListQuery, page
+from apiserver.verbs.core import selection
+from kinds.resources import require
+from tests.manual_clock import ManualClock
 from tests.steps import lines_run
+from tests.unit.apiserver.test_flow_control import exchange_of
 from tests.unit.apiserver.test_storage import value
 
 
@@ -42,3 +52,32 @@ def test_a_short_page_looks_at_few_objects(query: ListQuery, keys: list[str]) ->
 def test_a_page_says_how_many_are_left(namespace: str, after: str, left: int) -> None:
     cache = filled(**{"a": 3, "b-c": 4, "b": 5, "b0": 8})
     assert page(cache, ListQuery(namespace, 2), after, 1).remaining == left
+
+
+@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("query", [ListQuery(), ListQuery("", 4), ListQuery("b", 3), odd("", 2), odd("a", 0)])
+async def test_pages_of_a_busy_resource_show_its_past_without_the_stores_objects(query: ListQuery, seed: int) -> None:
+    async def check(prefix: bytes, revision: int, count_only: bool) -> None:
+        """Only tells that the revision is not compacted."""
+
+    store: Any = SimpleNamespace(range=check)
+    quiet, busy, chance = filled(a=9, b=9, c=9), filled(a=9, b=9, c=9), Random(seed)
+    feed = Feed(store, ManualClock())
+    feed.revision, query = 1, replace(query, revision=1, match=EXACT)
+    while True:
+        for _ in range(15):
+            feed.revision, space, name = feed.revision + 1, chance.choice("abc"), f"{chance.randrange(12):04}"
+            new = chance.choice([None, value(name, space, odd="0"), value(name, space, odd="1")])
+            busy.apply(f"{space}/{name}", new, feed.revision, 0, 0.0)
+        wanted, found = [await Lister(store, feed).list(cache, query) for cache in (quiet, busy)]
+        assert [one.data for one in found.entries] == [one.data for one in wanted.entries]
+        assert (found.token, found.remaining, found.size) == (wanted.token, wanted.remaining, wanted.size)
+        if found.token is None:
+            break
+        query = replace(query, token=found.token)
+
+
+def test_running_pods_are_found_by_their_label() -> None:
+    pods = require("v1", "pods")
+    asked = exchange_of("/api/v1/pods", b"labelSelector=app%3Dweb&fieldSelector=status.phase%3DRunning")
+    assert selection(asked, pods, Indexer(pods.strategy.selectable)).hint == ("label", "app", "web")

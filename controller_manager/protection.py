@@ -33,21 +33,36 @@ class ClaimProtectionController(Controller):
         self._pods.add_index("claim", claims_of)
         #: Claims that are used by a pod which the watch has not shown yet.
         self._used: set[str] = set()
+        #: Deleted claims that had no user in the list for another one, as they were then.
+        self._unused: dict[str, Claim] = {}
+        self._claims.add_index("leaving", lambda one: [one.metadata.namespace] if _is_leaving(one) else [])
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._claims.add_key_handler(enqueue)
         self._pods.add_key_handler(enqueue, claims_of, _stage)
 
     async def prepare(self, key: str) -> None:
-        """Before a claim goes, the apiserver is asked for its users: the watch may be late."""
+        """Before a claim goes, the apiserver is asked for its users: the watch may be late.
+
+        One list of pods serves all claims of the namespace that were deleted before it.
+        """
         self._used.discard(key)
-        claim, known = self._claims.get(key), self._pods.indexed("claim", key)
-        if claim is None or claim.metadata.deletionTimestamp is None or any(_holds(pod, claim) for pod in known):
+        claim, unused = self._claims.get(key), self._unused.pop(key, None)
+        if claim is None or claim is unused or not _is_leaving(claim) or self._is_held(claim):
             return
+        leaving = self._claims.indexed("leaving", claim.metadata.namespace)
+        free = {one.metadata.key: one for one in leaving if not self._is_held(one)}
         answer = await self._client.get_bytes(f"/api/v1/namespaces/{claim.metadata.namespace}/pods")
-        pods = msgspec.json.decode(answer, type=Listed[Pod]).items
-        if any(key in claims_of(pod) and _holds(pod, claim) for pod in pods):
+        for pod in msgspec.json.decode(answer, type=Listed[Pod]).items:
+            for name in claims_of(pod):
+                if name in free and _holds(pod, free[name]):
+                    del free[name]
+        if free.pop(key, None) is None:
             self._used.add(key)
+        self._unused |= {name: one for name, one in free.items() if self._claims.get(name) is one}
+
+    def _is_held(self, claim: Claim) -> bool:
+        return any(_holds(pod, claim) for pod in self._pods.indexed("claim", claim.metadata.key))
 
     def reconcile(self, key: str, now: float) -> Plan:
         claim = self._claims.get(key)
@@ -56,7 +71,7 @@ class ClaimProtectionController(Controller):
         if key in self._used:  # a broken watch may miss the whole life of that pod
             return Plan(requeue_after=10.0)
         pods, meta = self._pods.indexed("claim", key), claim.metadata
-        stays = meta.deletionTimestamp is None or any(_holds(pod, claim) for pod in pods)
+        stays = meta.deletionTimestamp is None or self._is_held(claim)
         guard = protect(meta, claim.path, CLAIM_FINALIZER, stays)
         status = str(all(pod.is_terminal for pod in pods))
         known = any((one.type, one.status) == ("Unused", status) for one in claim.status.conditions)
@@ -122,6 +137,10 @@ def claims_of(pod: Pod) -> list[str]:
     names = [v.persistentVolumeClaim.claimName for v in pod.spec.volumes if v.persistentVolumeClaim is not None]
     names += [f"{pod.metadata.name}-{v.name}" for v in pod.spec.volumes if v.ephemeral is not None]
     return [f"{pod.metadata.namespace}/{name}" for name in names]
+
+
+def _is_leaving(claim: Claim) -> bool:
+    return claim.metadata.deletionTimestamp is not None and CLAIM_FINALIZER in claim.metadata.finalizers
 
 
 def _stage(pod: Pod) -> tuple[object, ...]:

@@ -8,13 +8,16 @@ what is free again (upstream's pkg/controller/resourcequota).
 - All are counted again at intervals.
 """
 
+import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any
 from weakref import WeakSet
 
+import msgspec
+
 from apimachinery import Obj
-from apimachinery.errors import StatusError
+from apimachinery.errors import StatusError, tolerate
 from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
 from controller_manager.views import Pod, ResourceQuota, Service
@@ -24,12 +27,20 @@ from kubeclient import discovery
 from kubeclient.agreements.devices import DEVICE_CLASSES
 from kubeclient.agreements.volumes import CLAIMS, Claim
 from kubeclient.discovery import Resource
-from kubeclient.informer import Informer, Informers
+from kubeclient.informer import SLICE, Informer, Informers
 from kubeclient.rest import RestClient
 from kubeclient.runner import Syncer
 
 RECOUNT_SECONDS = 30.0
 RECOUNT_PODS_SECONDS = 300.0
+#: After a count of at least so many objects, a quota rests for so long for each: deletions then share a count.
+MANY, REST_SECONDS = 500, 0.0002
+#: The usage of objects by the hash of their JSON.
+Usages = dict[int, Amounts]
+
+
+class _Items(msgspec.Struct):
+    items: list[msgspec.Raw] | None = None
 
 
 class ResourceQuotaController(Syncer):
@@ -46,6 +57,8 @@ class ResourceQuotaController(Syncer):
         self._followed = WeakSet[Informer[Any]]()
         #: The uids of pods whose containers have changed. Each later change may tell that they use less now.
         self._changed: set[str] = set()
+        #: By quota, of its last count: the time, its spec and the objects. To judge one takes ten times its reading.
+        self._counted: dict[str, tuple[float, Obj | None, Usages]] = {}
         self._enqueue: Callable[[str], None] = lambda key: None
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -89,7 +102,11 @@ class ResourceQuotaController(Syncer):
 
     async def sync(self, key: str, now: float, only_adds: bool = False) -> float | None:
         if (found := self._quotas.get(key)) is None:
+            self._counted.pop(key, None)
             return None
+        then, spec, known = self._counted.get(key, (0.0, None, {}))
+        if len(known) >= MANY and not only_adds and then <= now < (rested := then + len(known) * REST_SECONDS):
+            return rested - now
         namespace, path = found.metadata.namespace, found.metadata.path(self._quotas.path)
         stored = await self._client.get(path)
         hard = (stored.get("spec") or {}).get("hard") or {}
@@ -98,21 +115,29 @@ class ResourceQuotaController(Syncer):
             listed = [one for one in await discovery.resources(self._client) if _count_name(one) in custom]
             kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=r.namespaced) for r in listed]
         used: Amounts = {name: quota.ZERO for name in hard}
+        known, usages = known if spec == stored.get("spec") else {}, Usages()
         refusals: dict[str, StatusError] = {}
         for info in kinds:
             if (informer := self._informers.collected.get(info.path(), self._informers.at(info.path()))) is not None:
                 self._follow(informer)
             try:
-                items, around = await self._items(info.path(namespace)), quota.ALONE
+                items = await self._items(info.path(namespace))
             except StatusError as error:  # as without a conversion webhook; the other kinds are still counted
                 refusals |= {name: error for name in hard if quota.concerns(info.group, info.plural, name)}
                 continue
             if (info.group, info.plural) == quota.DEVICE_CLAIMS:
-                needs_pods = any(map(quota.served_pod, items))
-                pods = await self._items(f"/api/v1/namespaces/{namespace}/pods") if needs_pods else ()
-                pod = {one["metadata"]["name"]: one for one in pods}.get
-                around = quota.Around(await self._items(DEVICE_CLASSES), pod, partial(tuple, items))
-            count(stored, info, items, used, now, around)
+                await self._count_devices(stored, info, [*map(msgspec.json.decode, items)], used, now)
+                continue
+            for number, raw in enumerate(items, 1):
+                # The usage of a deleted pod ends with its grace period, so the time is part of its state.
+                mark = hash((info.group_resource, text := bytes(raw), b'"deletionTimestamp"' in text and now))
+                if (usage := known.get(mark)) is None:
+                    usage = usage_of(stored, info, msgspec.json.decode(text), now, quota.ALONE)
+                usages[mark] = usage
+                add(used, usage)
+                if number % SLICE == 0:
+                    await asyncio.sleep(0)
+        self._counted[key] = now, stored.get("spec"), usages
         limits = {name: canonical(amount) for name, amount in hard.items()}
         before = (stored.get("status") or {}).get("used") or {}
         least = amounts(before) if only_adds else {}
@@ -127,9 +152,22 @@ class ResourceQuotaController(Syncer):
             return await self.sync(key, now, only_adds=True)
         return RECOUNT_PODS_SECONDS if all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
 
-    async def _items(self, path: str) -> Sequence[Obj]:
+    async def _count_devices(
+        self, stored: Obj, info: ResourceInfo, claims: list[Obj], used: Amounts, now: float
+    ) -> None:
+        """The usage of these claims also depends on other objects, so it is not remembered."""
+        path = f"/api/v1/namespaces/{stored['metadata']['namespace']}/pods"
+        pods = map(msgspec.json.decode, await self._items(path) if any(map(quota.served_pod, claims)) else ())
+        classes = [*map(msgspec.json.decode, await self._items(DEVICE_CLASSES))]
+        around = quota.Around(classes, {one["metadata"]["name"]: one for one in pods}.get, partial(tuple, claims))
+        for claim in claims:
+            add(used, usage_of(stored, info, claim, now, around))
+
+    async def _items(self, path: str) -> Sequence[msgspec.Raw]:
         """None if the apiserver does not serve the kind: --runtime-config may switch it off."""
-        return (await self._client.find(path) or {}).get("items") or ()
+        with tolerate(404):
+            return msgspec.json.decode(await self._client.get_bytes(path), type=_Items).items or ()
+        return ()
 
 
 def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
@@ -154,12 +192,9 @@ def _count_name(one: ResourceInfo | Resource) -> str:
     return f"count/{one.plural}.{one.group}"
 
 
-def count(
-    stored: Obj, info: ResourceInfo, items: Iterable[Obj], used: Amounts, now: float, around: quota.Around
-) -> None:
-    """Adds the usage of the objects to `used`, as far as the quota limits it."""
+def usage_of(stored: Obj, info: ResourceInfo, item: Obj, now: float, around: quota.Around) -> Amounts:
+    """The usage of an object, as far as the quota limits it."""
     hard = (stored.get("spec") or {}).get("hard") or {}
-    for item in items:
-        if quota.covers(stored, hard, info.group, info.plural, item):
-            counted = quota.usage(info.group, info.plural, item, now, around)
-            add(used, {name: amount for name, amount in counted.items() if name in used})
+    if not quota.covers(stored, hard, info.group, info.plural, item):
+        return {}
+    return {name: one for name, one in quota.usage(info.group, info.plural, item, now, around).items() if name in hard}

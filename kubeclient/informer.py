@@ -12,7 +12,7 @@ function raises an error. `component_base/troubles.py` tells how this is shown.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -33,6 +33,8 @@ V = TypeVar("V")
 #: (old, new): old is None for a new object, new is None for a deleted one.
 Handler = Callable[[V | None, V | None], None]
 Index = Callable[[V], Iterable[str]]
+#: The labels that an object's selector demands; None if it selects nothing. The same for all who ask one informer.
+ExactLabels = Callable[[Any], Mapping[str, str] | None]
 
 #: The query of a watch that begins with the present objects; the first bookmark follows them.
 _FROM_PRESENT = {"resourceVersion": "0", "resourceVersionMatch": "NotOlderThan", "sendInitialEvents": "true"}
@@ -125,7 +127,7 @@ class Informer(Generic[V]):
         self._troubles = Troubles(f"watching {path}", self.complain)
         #: For each key and handler (by its place) whose last call failed: the state before it, None for a new object.
         self._behind: dict[tuple[str, int], V | None] = {}
-        self._waiters: list[tuple[Callable[[], bool], asyncio.Future[None]]] = []
+        self._waiters: dict[asyncio.Future[None], tuple[Callable[[], bool], Container[str] | None]] = {}
         self.key_handlers: list[Callable[[str], None]] = []
         self._index_functions: dict[str, Index[V]] = {}
         self._indexes: dict[str, dict[str, dict[str, V]]] = {}
@@ -165,12 +167,18 @@ class Informer(Generic[V]):
         fewest = min((self._indexes[_LABELS].get(pair, {}) for pair in _pairs(namespace, labels)), key=len)
         return [one for one in fewest.values() if labels.items() <= one.metadata.labels.items()]  # type: ignore[attr-defined]
 
-    def selecting(self, namespace: str, labels: Mapping[str, str]) -> list[V]:
-        """For an informer of Services: those of a namespace that select a pod with these labels."""
-        # Such a pod has every label of the selector, so any one of them will do to find it.
-        self.add_index(_SELECTOR, lambda one: _pairs(one.metadata.namespace, one.spec.selector or {})[-1:])  # type: ignore[attr-defined]
-        found = [one for pair in _pairs(namespace, labels) for one in self.indexed(_SELECTOR, pair)]
-        return [one for one in found if one.spec.selector.items() <= labels.items()]  # type: ignore[attr-defined]
+    def selecting(
+        self, namespace: str, labels: Mapping[str, str], exact: ExactLabels = lambda one: one.spec.selector or None
+    ) -> list[V]:
+        """The objects of a namespace, by default Services, whose `exact` labels are all among these."""
+
+        def place(one: Any) -> list[str]:  # such a pod has every label of the selector, so any one will do to find it
+            own, home = exact(one), one.metadata.namespace
+            return [] if own is None else _pairs(home, own)[-1:] or [home]
+
+        self.add_index(_SELECTOR, place)
+        found = [one for pair in (namespace, *_pairs(namespace, labels)) for one in self.indexed(_SELECTOR, pair)]
+        return [one for one in found if (exact(one) or {}).items() <= labels.items()]
 
     def indexed(self, index: str, value: str) -> list[V]:
         found = self._indexes[index].get(value)
@@ -212,13 +220,16 @@ class Informer(Generic[V]):
 
         self.add_handler(on_change)
 
-    async def wait_for(self, condition: Callable[[], bool]) -> None:
-        """Returns when `condition` holds; it is checked after each change of the copy. Raises what it raises."""
+    async def wait_for(self, condition: Callable[[], bool], keys: Container[str] | None = None) -> None:
+        """Returns when `condition` holds; it is checked after each change, or those of `keys`. Raises as it does."""
         if condition():
             return
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiters.append((condition, future))
-        await future
+        self._waiters[future] = condition, keys
+        try:
+            await future
+        finally:
+            del self._waiters[future]
 
     def complain(self, key: str) -> None:
         """Records an event that this service could not work on an object; the log says why, as its errors may quote
@@ -355,7 +366,7 @@ class Informer(Generic[V]):
             self.synced.set()
         if event.type == "DELETED":
             self._remove(_key(meta))
-        self._advance(meta.resourceVersion)
+        self._advance(meta.resourceVersion, _key(meta))
         return meta.resourceVersion
 
     def _has(self, key: str, raw: Any) -> bool:
@@ -432,22 +443,16 @@ class Informer(Generic[V]):
             for at in self._places(function, key, new):
                 index.setdefault(at, {})[key] = new  # type: ignore[assignment]
 
-    def _advance(self, revision: str) -> None:
+    def _advance(self, revision: str, key: str | None = None) -> None:
+        """Without a `key`, all objects may have changed."""
         if revision.isdigit():
             self.revision = max(self.revision, int(revision))
-        if self._waiters:
-            waiting = []
-            for condition, future in self._waiters:
-                if future.done():
-                    continue
-                try:
-                    if condition():
-                        future.set_result(None)
-                    else:
-                        waiting.append((condition, future))
-                except Exception as error:  # noqa: BLE001 - it belongs to the one who waits, not to the copy
-                    future.set_exception(error)
-            self._waiters = waiting
+        for future, (condition, keys) in self._waiters.items():
+            try:
+                if (keys is None or key is None or key in keys) and not future.done() and condition():
+                    future.set_result(None)
+            except Exception as error:  # noqa: BLE001 - it belongs to the one who waits, not to the copy
+                future.set_exception(error)
 
 
 def _pairs(namespace: str, labels: Mapping[str, str]) -> list[str]:

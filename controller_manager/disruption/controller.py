@@ -112,8 +112,9 @@ class DisruptionController(Controller):
         return int(scale["spec"].get("replicas") or 0) if scale["metadata"].get("uid") == owner.uid else lost
 
     def _covering(self, pod: Pod) -> list[Budget]:
-        nearby = self._budgets.in_namespace(pod.metadata.namespace)
-        return [budget for budget in nearby if budget.covers(pod.metadata.labels)]
+        namespace, labels = pod.metadata.namespace, pod.metadata.labels
+        near = self._budgets.selecting(namespace, labels, lambda it: it.spec.selector and it.spec.selector.matchLabels)
+        return [budget for budget in near if budget.covers(labels)]
 
     def _covered(self, budget: Budget) -> list[Pod]:
         exact = budget.spec.selector.matchLabels if budget.spec.selector else {}

@@ -82,6 +82,31 @@ class _Round:
         }
 
 
+class Selectors:
+    """Those of the autoscalers' targets, each under its namespace and a label that it demands and few others do."""
+
+    def __init__(self) -> None:
+        self._places: dict[str, tuple[str, ...]] = {}
+        self._at: dict[tuple[str, ...], dict[str, Selector]] = {}
+
+    def put(self, key: str, selector: Selector) -> None:
+        self.remove(key)
+        namespace = key.partition("/")[0]
+        exact = [(namespace, one.key, *one.values) for one in selector.requirements if one.operator == "="]
+        self._places[key] = min(exact, key=lambda place: len(self._at.get(place, ())), default=(namespace,))
+        self._at.setdefault(self._places[key], {})[key] = selector
+
+    def remove(self, key: str) -> None:
+        if (place := self._places.pop(key, None)) is not None:
+            del self._at[place][key]
+            if not self._at[place]:
+                del self._at[place]
+
+    def matching(self, namespace: str, labels: dict[str, str]) -> list[str]:
+        near = (self._at.get((namespace, *label), {}) for label in ((), *labels.items()))
+        return [key for some in near for key, selector in some.items() if selector.matches(labels)]
+
+
 class HorizontalPodAutoscalerController(Syncer):
     name = "horizontalpodautoscaler"
 
@@ -97,8 +122,7 @@ class HorizontalPodAutoscalerController(Syncer):
         self._sources = Sources(client, self._kinds)
         self._uids: dict[str, str] = {}
         self._histories: dict[str, History] = {}
-        #: The selectors of the targets, by autoscaler.
-        self._selectors: dict[str, Selector] = {}
+        self._selectors = Selectors()
         #: The revisions of the last status that was written for each.
         self._wrote: dict[str, int] = {}
 
@@ -108,8 +132,9 @@ class HorizontalPodAutoscalerController(Syncer):
     async def sync(self, key: str, now: float) -> float | None:
         found = self._autoscalers.get(key)
         if found is None or found.metadata.uid != self._uids.get(key):  # it may have the name of a deleted one
-            for kept in (self._histories, self._selectors, self._wrote, self._uids):
+            for kept in (self._histories, self._wrote, self._uids):
                 kept.pop(key, None)
+            self._selectors.remove(key)
         if found is None:
             return None
         self._uids[key] = found.metadata.uid
@@ -249,11 +274,10 @@ class HorizontalPodAutoscalerController(Syncer):
             problem = f"couldn't convert selector into a corresponding internal selector object: {error}"
             self._refuse(this, "InvalidSelector", problem)
         meta, settings = this.found.metadata, self._settings
-        self._selectors[meta.key] = selector
+        self._selectors.put(meta.key, selector)
         path, query = f"/api/v1/namespaces/{meta.namespace}/pods", {"labelSelector": text, "resourceVersion": "0"}
         pods = msgspec.json.decode(await self._client.get_bytes(path, query), type=Listed[Pod]).items
-        near = ((key, one) for key, one in self._selectors.items() if key.startswith(f"{meta.namespace}/"))
-        rivals = sorted(key for key, one in near if any(one.matches(pod.metadata.labels) for pod in pods))
+        rivals = sorted({key for pod in pods for key in self._selectors.matching(meta.namespace, pod.metadata.labels)})
         if len(rivals) > 1:
             problem = f"pods by selector {text} are controlled by multiple HPAs: [{' '.join(rivals)}]"
             self._refuse(this, "AmbiguousSelector", problem)

@@ -6,24 +6,30 @@ kinds are looked at, and read from discovery anew, since further ones may have a
 """
 
 import asyncio
-import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
+import msgspec
+
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
-from controller_manager.views import Namespace
+from controller_manager.views import AnyObject, Namespace
 from kubeclient import discovery
 from kubeclient.discovery import Resource
 from kubeclient.informer import METADATA_LIST, Informers
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Syncer
+from kubeclient.views import Meta
 
 NAMESPACES, FINALIZER = "/api/v1/namespaces", "kubernetes"
 AT_ONCE = 8
 #: So long after a deletion, another apiserver may still let somebody create an object in the namespace.
 HEARD_SECONDS = 5.0
 STALE = "Discovery failed for some groups, {} failing: unable to retrieve the complete list of server APIs: {}"
+
+
+class _Contents(msgspec.Struct):
+    items: list[AnyObject] | None = None
 
 
 @dataclass(slots=True)
@@ -135,28 +141,28 @@ class NamespaceController(Syncer):
             remains.kinds.append(resource)
             name = f"{resource.plural}.{resource.group}"
             remains.counts[name] = len(items)
-            if not any((item.get("metadata") or {}).get("finalizers") for item in items):
+            if not any(item.finalizers for item in items):
                 what = f"{resource.group}/{resource.version}, Resource={resource.plural}"
                 remains.held_by_nobody.append(f"unexpected items still remain in namespace: {key} for gvr: {what}")
             for item in items:
-                meta = item.get("metadata") or {}
-                grace = int(meta.get("deletionGracePeriodSeconds") or 0)
-                remains.longest_grace = max(remains.longest_grace, grace)
-                for finalizer in meta.get("finalizers") or ():
+                remains.longest_grace = max(remains.longest_grace, item.deletionGracePeriodSeconds or 0)
+                for finalizer in item.finalizers:
                     remains.finalizers[finalizer] = remains.finalizers.get(finalizer, 0) + 1
 
-    async def _list(self, key: str, resource: Resource) -> list[Obj]:
-        answer = json.loads(await self._client.get_bytes(resource.path(key), accept=METADATA_LIST))
-        return answer.get("items") or []
+    async def _list(self, key: str, resource: Resource) -> list[Meta]:
+        answer = await self._client.get_bytes(resource.path(key), accept=METADATA_LIST)
+        return [one.metadata for one in msgspec.json.decode(answer, type=_Contents).items or ()]
 
-    async def _delete(self, key: str, resource: Resource, items: list[Obj]) -> None:
+    async def _delete(self, key: str, resource: Resource, items: list[Meta]) -> None:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}
         if "deletecollection" in resource.verbs:
-            await self._client.delete(resource.path(key), options)
+            # The answer has all deleted objects. To decode thousands would hold up the other controllers for seconds.
+            body, headers = msgspec.json.encode(options), {"Content-Type": "application/json"}
+            await self._client.request("DELETE", resource.path(key), content=body, headers=headers)
             return
         for item in items:
             with tolerate(404):
-                await self._client.delete(resource.path(key, item["metadata"]["name"]), options)
+                await self._client.delete(resource.path(key, item.name), options)
 
     async def _report(self, namespace: Namespace, remains: Remains, now: float) -> Obj | None:
         """Returns the namespace if it was written."""

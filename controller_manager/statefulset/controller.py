@@ -45,10 +45,13 @@ class StatefulSetController(Controller):
         def on_claim(old: Claim | None, new: Claim | None) -> None:
             # A pod may have waited until the claim of an earlier one is gone, or has lost its owner.
             if old is not None and (new is None or _keepers(old) != _keepers(new)):
-                for found in self._sets.in_namespace(old.metadata.namespace):
-                    if found.spec.volumeClaimTemplates:
-                        enqueue(found.metadata.key)
+                for found in self._sets.indexed("first claim", f"{old.metadata.key.rpartition('-')[0]}-0"):
+                    enqueue(found.metadata.key)
 
+        def first_claims(found: StatefulSet) -> list[str]:
+            return [f"{found.metadata.namespace}/{name}" for name in identity.claim_names(found, 0).values()]
+
+        self._sets.add_index("first claim", first_claims)
         self._claims.add_handler(on_claim)
 
     def reconcile(self, key: str, now: float) -> Plan:

@@ -5,6 +5,7 @@ Generic ephemeral volumes (KEP-1698) have claims of their own: one per pod and v
 """
 
 from collections.abc import Callable
+from functools import partial
 
 from apimachinery import Obj
 from controller_manager.ownership import OwnerKind
@@ -41,9 +42,11 @@ class PersistentVolumeBinder(Controller):
         self._pods = informers.of("/api/v1/pods", Pod)
         self._claims.add_index("class of unbound", lambda c: [] if c.is_bound else [c.class_name])
         self._claims.add_index("volume", lambda c: [c.spec.volumeName])
-        self._volumes.add_index("class", lambda v: [v.class_name])
+        self._volumes.add_index("class of free", lambda v: [] if v.spec.claimRef else [v.class_name])
         self._volumes.add_index("reserved for", lambda v: [r.key] if (r := v.spec.claimRef) else [])
         self._pods.add_index("waiting with claim", lambda p: [] if p.spec.nodeName or p.is_terminal else claims_of(p))
+        #: By claim, until its next round: the volume that it takes. Otherwise all workers would try for the same one.
+        self._chosen: dict[str, str] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def unbound(*classes: str) -> list[str]:
@@ -52,7 +55,10 @@ class PersistentVolumeBinder(Controller):
         def of_volume(volume: volumes.Volume) -> list[str]:
             ref = volume.spec.claimRef
             naming = [one.metadata.key for one in self._claims.indexed("volume", volume.metadata.name)]
-            return naming + (unbound(volume.class_name) if ref is None else [ref.key])
+            if ref is not None:
+                return [*naming, ref.key]
+            # Waiting claims gain nothing from one that was free before this change.
+            return naming + (unbound(volume.class_name) if self._volumes.get(volume.metadata.name) is volume else [])
 
         def of_claim(claim: volumes.Claim) -> list[str]:  # it does not name all that are reserved for it
             return [one.metadata.name for one in self._volumes.indexed("reserved for", claim.metadata.key)]
@@ -68,6 +74,7 @@ class PersistentVolumeBinder(Controller):
             volume = self._volumes.get(key)
             return NOTHING if volume is None else follow_claim(volume, self._claims)
         claim = self._claims.get(key)
+        self._chosen.pop(key, None)
         if claim is None:
             return NOTHING
         if claim.is_bound:
@@ -106,9 +113,13 @@ class PersistentVolumeBinder(Controller):
         storage_class = self._classes.get(claim.class_name) if claim.class_name else None
         waits = storage_class is not None and storage_class.waits_for_consumer
         reserved = self._volumes.indexed("reserved for", claim.metadata.key)
-        candidates = (*reserved, *self._volumes.indexed("class", claim.class_name))
-        volume = volumes.best_volume(candidates, claim, reserved_only=waits, fewest_modes=True)
+        free = [] if waits else self._volumes.indexed("class of free", claim.class_name)  # then the scheduler chooses
+        taken, best = set(self._chosen.values()), partial(volumes.best_volume, claim=claim, fewest_modes=True)
+        volume = best(reserved + [one for one in free if one.metadata.name not in taken])
+        # One that another claim has chosen is better than none: that claim may not get it.
+        volume = volume or best([one for one in free if one.metadata.name in taken])
         if volume is not None:
+            self._chosen[claim.metadata.key] = volume.metadata.name
             return bind(volume, claim)
         if not claim.has_class:
             assigned = volumes.default_class(self._classes.values())

@@ -314,13 +314,10 @@ def mismatch(volume: Volume, claim: Claim, *, is_reserved: bool = False) -> str:
     return ""
 
 
-def best_volume(
-    volumes: Iterable[Volume], claim: Claim, *, reserved_only: bool = False, fewest_modes: bool = False
-) -> Volume | None:
+def best_volume(volumes: Iterable[Volume], claim: Claim, *, fewest_modes: bool = False) -> Volume | None:
     """The smallest volume that can serve the claim, or one that is reserved for it.
 
-    `reserved_only`: the claim waits for its first consumer, so only a volume reserved for it counts. `fewest_modes`:
-    access modes count before the size. Upstream's binder chooses so, its scheduler does not.
+    `fewest_modes`: access modes count before the size. Upstream's binder chooses so, its scheduler does not.
     """
     fitting: list[Volume] = []
     for volume in volumes:
@@ -329,7 +326,7 @@ def best_volume(
             if reference.names(claim) and not mismatch(volume, claim, is_reserved=True):
                 return volume
             continue
-        if reserved_only or volume.status.phase != "Available" or mismatch(volume, claim):
+        if volume.status.phase != "Available" or mismatch(volume, claim):
             continue
         selector = claim.spec.selector
         if selector is not None and not selector.matches(volume.metadata.labels):

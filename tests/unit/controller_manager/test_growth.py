@@ -2,6 +2,7 @@
 
 import pytest
 
+from apimachinery.selectors import parse_labels
 from controller_manager.deployment.controller import DeploymentController
 from controller_manager.disruption.controller import DisruptionController
 from controller_manager.endpointslice.controller import COLLECTION, EndpointSliceController
@@ -9,9 +10,13 @@ from controller_manager.endpointslice.endpoints import EndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
 from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.endpointslice.slices import MANAGED_BY, MANAGER, SERVICE_NAME
+from controller_manager.horizontalpodautoscaler.controller import Selectors
 from controller_manager.replicaset.controller import ReplicaSetController
+from controller_manager.statefulset.controller import StatefulSetController
+from controller_manager.volumes.claims import PersistentVolumeBinder
+from kubeclient.agreements.volumes import CLAIMS, VOLUMES
 from tests.steps import lines_run
-from tests.unit.controller_manager.caches import NOW, Caches, owner, pod
+from tests.unit.controller_manager.caches import NOW, Caches, owner, patches, pod
 
 SIMPLE = (
     *(DeploymentController, ReplicaSetController, NodeServersController),
@@ -30,6 +35,8 @@ def add_application(caches: Caches, name: str) -> None:
     caches.put("/apis/apps/v1/replicasets", {"metadata": owned, "spec": spec})
     caches.put("/api/v1/services", {"metadata": meta, "spec": {"selector": labels, "ports": [{"port": 80}]}})
     caches.put(COLLECTION, {"metadata": {**meta, "labels": {SERVICE_NAME: name, MANAGED_BY: MANAGER}}})
+    budget = {"minAvailable": 1, "selector": {"matchLabels": labels}}
+    caches.put("/apis/policy/v1/poddisruptionbudgets", {"metadata": meta, "spec": budget})
     for number in range(2):
         caches.put("/api/v1/pods", pod(f"{name}-{number}", owner("ReplicaSet", f"set-{name}"), meta={"labels": labels}))
 
@@ -39,8 +46,6 @@ def test_the_work_for_one_application_is_the_same_beside_hundreds(kind: type) ->
     caches = Caches()
     controller = kind(caches.informers) if kind in SIMPLE else kind(caches.informers, caches.api.client())
     controller.watch(lambda key: None)
-    spec = {"minAvailable": 1, "selector": {"matchLabels": {"app": "web"}}}
-    caches.put("/apis/policy/v1/poddisruptionbudgets", {"metadata": {"name": "web", "namespace": "x"}, "spec": spec})
 
     def work() -> None:
         add_application(caches, "web")
@@ -51,3 +56,39 @@ def test_the_work_for_one_application_is_the_same_beside_hundreds(kind: type) ->
     for number in range(200):
         add_application(caches, f"other-{number}")
     assert lines_run(work) < alone + 100
+
+
+def test_autoscalers_find_their_rivals_without_a_look_at_all_others() -> None:
+    known, labels = Selectors(), {"all": "web", "app": "a7", "tier": "web"}
+    for number in range(200):
+        known.put(f"x/{number}", parse_labels(f"all=web,app=a{number},tier=web"))
+    for key, text in (("x/any", "app"), ("x/some", "app in (a7,b)"), ("y/7", "app=a7"), ("x/gone", "app=a7")):
+        known.put(key, parse_labels(text))
+    known.put("x/gone", parse_labels("app=other"))
+    assert sorted(known.matching("x", labels)) == ["x/7", "x/any", "x/some"]
+    assert lines_run(lambda: known.matching("x", labels)) < 200
+
+
+def test_a_deleted_claim_concerns_only_the_sets_that_would_name_one_so() -> None:
+    caches, keys = Caches(), list[str]()
+    StatefulSetController(caches.informers).watch(keys.append)
+    for template, name in (("data", "my-db"), ("data-my", "db"), ("data", "other")):
+        spec = {"selector": {}, "volumeClaimTemplates": [{"metadata": {"name": template}}]}
+        caches.put("/apis/apps/v1/statefulsets", {"metadata": {"name": name, "namespace": "x"}, "spec": spec})
+    keys.clear()
+    caches.drop(CLAIMS, caches.put(CLAIMS, {"metadata": {"name": "data-my-db-12", "namespace": "x"}}))
+    assert keys == ["x/my-db", "x/db"]
+
+
+def test_claims_that_come_together_try_for_different_volumes_while_there_are_some() -> None:
+    caches, keys = Caches(), list[str]()
+    binder = PersistentVolumeBinder(caches.informers)
+    binder.watch(keys.append)
+    for name in "12":
+        caches.put(VOLUMES, {"metadata": {"name": name}, "status": {"phase": "Available"}})
+    for name in "abc":
+        caches.put(CLAIMS, {"metadata": {"name": name, "namespace": "x"}})
+    assert [patches(binder.reconcile(f"x/{name}", NOW))[0].path[-1] for name in "abc"] == ["1", "2", "1"]
+    keys.clear()
+    caches.put(VOLUMES, {"metadata": {"name": "1"}, "spec": {"claimRef": {"namespace": "x", "name": "a"}}})
+    assert keys == ["x/a", "1"]

@@ -165,3 +165,20 @@ async def test_a_claim_goes_although_the_watch_never_shows_its_last_pod() -> Non
     caches.api.put("/api/v1/namespaces/x/pods/user", user())
     await controller.prepare("x/data")
     assert controller.reconcile("x/data", NOW).requeue_after
+
+
+async def test_one_list_of_pods_serves_the_claims_that_were_deleted_before_it() -> None:
+    caches = Caches()
+    controller = ClaimProtectionController(caches.informers, caches.api.client())
+
+    async def goes(name: str) -> bool:
+        await controller.prepare(f"x/{name}")
+        return not controller.reconcile(f"x/{name}", NOW).is_empty
+
+    for name in ("a", "b", "data", "later"):
+        caches.put(CLAIMS, {"metadata": {"name": name, "namespace": "x", **HELD, **({} if name == "later" else GOING)}})
+    caches.api.put("/api/v1/namespaces/x/pods/user", user())
+    assert (await goes("a"), await goes("b"), len(caches.api.log)) == (True, True, 1)
+    assert not await goes("data")
+    caches.put(CLAIMS, {"metadata": {"name": "later", "namespace": "x", **HELD, **GOING}})
+    assert (await goes("later"), len(caches.api.log)) == (True, 3)

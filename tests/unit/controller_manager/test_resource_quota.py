@@ -4,14 +4,15 @@ import gc
 import json
 import weakref
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
 from apimachinery.errors import StatusError
-from controller_manager.resource_quota import ResourceQuotaController, count, limited_kinds, uncounted
+from controller_manager.resource_quota import MANY, ResourceQuotaController, limited_kinds, uncounted, usage_of
 from controller_manager.views import AnyObject
 from kinds.core import quota
-from kinds.podspec.resources import Amounts
+from kinds.podspec.resources import Amounts, add
 from kinds.resources import find
 from kubeclient.agreements.volumes import CLAIMS
 from kubeclient.informer import Informer
@@ -51,7 +52,8 @@ def counted(
     info = find(group, "v1", plural)
     assert info is not None
     used: Amounts = dict.fromkeys(hard, quota.ZERO)
-    count({"spec": {"hard": hard, **spec}}, info, items, used, NOW, around)
+    for item in items:
+        add(used, usage_of({"spec": {"hard": hard, **spec}}, info, item, NOW, around))
     return {name: str(amount) for name, amount in used.items()}
 
 
@@ -253,12 +255,12 @@ async def test_nor_does_a_custom_kind_that_cannot_be_listed(
     for at, groups in (("/api", []), ("/apis", [group])):
         api.put(at, {"metadata": {}, "items": groups})
 
-    async def listed(path: str) -> Any:
+    async def listed(path: str, *rest: Any, real: Any = client.get_bytes, **more: Any) -> Any:
         if path.endswith("/crontabs"):
             raise StatusError(500, "InternalError", "conversion webhook failed")
-        return {"items": []}
+        return await real(path, *rest, **more)
 
-    monkeypatch.setattr(client, "find", listed)
+    monkeypatch.setattr(client, "get_bytes", listed)
     with pytest.raises(StatusError, match="conversion webhook"):
         await controller.sync("x/q", NOW)
     assert api.objects.get(f"{path}/status", api.objects[path])["status"]["used"] == {"pods": "0", **before}
@@ -318,3 +320,29 @@ async def test_a_pod_counts_that_is_let_in_while_new_limits_come_into_force(
     monkeypatch.setattr(client, "replace", write_status)
     await ResourceQuotaController(caches.informers, client).sync("x/q", NOW)
     assert api.objects[path]["status"]["used"] == {"pods": "1"}
+
+
+async def test_of_many_pods_only_the_changed_are_judged_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    api, caches, path = QuotaApi(), Caches(), "/api/v1/namespaces/x/resourcequotas/q"
+    controller = ResourceQuotaController(caches.informers, api.client())
+    monkeypatch.setattr(quota, "usage", judge := Mock(wraps=quota.usage))
+    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"cpu": "900"}}}
+    api.put(path, found)
+    caches.put("/api/v1/resourcequotas", found)
+    ending = pod("ending", deletionTimestamp="2023-11-14T22:13:20Z", deletionGracePeriodSeconds=30)
+    for one in (ending, *(pod(f"p{number}") for number in range(MANY))):
+        api.put(f"/api/v1/namespaces/x/pods/{one['metadata']['name']}", one)
+
+    async def used(after: float) -> Any:
+        judge.reset_mock()
+        api.objects.pop(f"{path}/status", None)
+        await controller.sync("x/q", NOW + after)
+        return api.objects[path]["status"]["used"]
+
+    assert await used(0) == {"cpu": str(MANY + 1)}
+    api.put("/api/v1/namespaces/x/pods/p0", pod("p0", phase="Failed"))
+    assert await controller.sync("x/q", NOW) == pytest.approx(0.1, abs=0.01), "it rests"
+    assert (await used(1), judge.call_count) == ({"cpu": str(MANY)}, 2)
+    assert await used(31) == {"cpu": str(MANY - 1)}
+    api.put(path, {**found, "spec": {"hard": {"pods": "900"}}})
+    assert await used(32) == {"pods": str(MANY - 1)}

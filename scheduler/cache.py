@@ -4,6 +4,7 @@ After a decision the pod is *assumed*: it is counted before the watch confirms i
 it. It stays counted until the watch shows the binding, or until `forget` removes it because binding has failed.
 """
 
+from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -31,6 +32,8 @@ class Cache:
     assumed: set[str] = field(default_factory=set)  # uids whose binding the watch has not shown yet
     on_node: dict[str, dict[str, PodInfo]] = field(default_factory=dict)  # node name -> uid -> pod; also unknown nodes
     nominated: dict[str, Nomination] = field(default_factory=dict)  # by the uid of a pod that has no node yet
+    users: Counter[str] = field(default_factory=Counter)  # claim key -> how many placed pods use it
+    claims_on: Counter[str] = field(default_factory=Counter)  # node name -> how many claims its pods name
     tallies: Tallies = field(init=False)
     _labelled: dict[tuple[str, str], set[str]] = field(default_factory=dict)  # label -> uids of placed pods
     _expected: list[Nomination] = field(default_factory=list)  # those that `nominated_counted` counts now
@@ -127,6 +130,7 @@ class Cache:
         if not group:
             del self.on_node[node]
         self._count(node, pod, -1)
+        self._count_claims(node, pod, -1)
 
     def _replace(self, node: str, old: PodInfo, new: PodInfo) -> None:
         """Updates a pod without counting it again. Most changes only concern its status, which is not counted."""
@@ -146,6 +150,14 @@ class Cache:
         self.placed[pod.uid] = (node, pod)
         self.on_node.setdefault(node, {})[pod.uid] = pod
         self._count(node, pod, 1)
+        self._count_claims(node, pod, 1)
+
+    def _count_claims(self, node: str, pod: PodInfo, sign: int) -> None:
+        for claim in pod.claims:
+            for counts, key in ((self.users, claim), (self.claims_on, node)):
+                counts[key] += sign
+                if not counts[key]:
+                    del counts[key]
 
     def _count(self, node: str, pod: PodInfo, sign: int) -> None:
         row = self.table.rows.get(node)

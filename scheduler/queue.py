@@ -105,12 +105,15 @@ class SchedulingQueue:
             self._put(found, QueuePlace.BACKOFF)
             self._wake_at(found, found.ready_at)
 
-    def move(self, now: float, plugins: frozenset[str] | None = None) -> None:
-        """The cluster has changed: moves the pods that one of `plugins` has excluded to the ready ones. None: all."""
+    def move(self, now: float, plugins: frozenset[str] | None = None, claim: str = "") -> None:
+        """The cluster has changed: moves the pods that one of `plugins` has excluded to the ready ones. None: all.
+
+        With the key of a `claim`, only the pods that use it.
+        """
         for found in self._in_flight.values():
             found.moved_meanwhile = True
         helped = [group for by, group in self._held.items() if plugins is None or not plugins.isdisjoint(by)]
-        for found in [one for group in helped for one in group.values()]:
+        for found in [one for group in helped for one in group.values() if not claim or claim in one.pod.claims]:
             self._enter(found, now, first=False)
 
     def next_due(self) -> float | None:
@@ -166,7 +169,9 @@ class SchedulingQueue:
 POD_CAME = frozenset({"PodTopologySpread", "InterPodAffinity", "Extender"})
 #: A pod ends, shrinks or moves.
 POD_GONE = POD_CAME | {"NodeResourcesFit", "NodePorts", "VolumeRestrictions", "NodeVolumeLimits"}
-STORAGE_CHANGED = frozenset({"VolumeBinding", "VolumeZone", "NodeVolumeLimits", "Extender"})
+#: Another pod's claim or volume has changed, or an attachment.
+OTHERS_STORAGE_CHANGED = frozenset({"NodeVolumeLimits", "Extender"})
+STORAGE_CHANGED = OTHERS_STORAGE_CHANGED | {"VolumeBinding", "VolumeZone"}
 DEVICES_CHANGED = frozenset({"DynamicResources", "Extender"})
 DEVICE_CLASS_CHANGED = DEVICES_CHANGED | {"NodeResourcesFit"}
 #: The room, the volumes and the devices that the pod was to get are free again, which nobody else will tell.

@@ -101,7 +101,7 @@ class SchedulerService:
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._nodes.add_handler(self.on_node)
         informers.of("/api/v1/pods", Pod).add_handler(self.on_pod)
-        self._storage.on_change(lambda: self._moved(queue.STORAGE_CHANGED))
+        self._storage.on_change(self.on_storage)
         self._device_state.on_change(self._moved)
 
     def _labels_of(self, namespace: str) -> dict[str, str]:
@@ -115,6 +115,11 @@ class SchedulerService:
         if (old.metadata.labels if old else {}) != (new.metadata.labels if new else {}):
             self.cache.tallies.forget()
             self._moved(queue.POD_CAME)
+
+    def on_storage(self, claim: str | None) -> None:
+        if claim is not None:
+            self.queue.move(self._clock.monotonic(), queue.STORAGE_CHANGED, claim)
+        self._moved(queue.OTHERS_STORAGE_CHANGED)
 
     def on_node(self, old: Node | None, new: Node | None) -> None:
         if new is None:

@@ -1,7 +1,7 @@
 """Claims, volumes and storage classes from the watches, and what is written to them before a pod is bound."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from component_base.tasks import first_of
@@ -38,10 +38,19 @@ class Storage:
         #: By node and driver: how many volumes can be attached.
         self.limits: dict[str, dict[str, int]] = {}
 
-    def on_change(self, callback: Callable[[], None]) -> None:
-        readers = (self.claims, self.volumes, self.classes, self._csi_nodes, self._csi_drivers, self._capacities)
-        for informer in (*readers, self._attachments):
-            informer.add_key_handler(lambda key: callback())
+    def on_change(self, callback: Callable[[str | None], None]) -> None:
+        """`callback` gets the key of the claim that a change concerns: "" for any, None for none (KEP-4247)."""
+
+        def on_volume(old: volumes.Volume | None, new: volumes.Volume | None) -> None:
+            for one in (old, new):
+                if one is not None and (one.spec.claimRef or one is new):
+                    callback(one.spec.claimRef.key if one.spec.claimRef else "")
+
+        self.claims.add_key_handler(callback)
+        self.volumes.add_handler(on_volume)
+        self._attachments.add_key_handler(lambda key: callback(None))
+        for informer in (self.classes, self._csi_nodes, self._csi_drivers, self._capacities):
+            informer.add_key_handler(lambda key: callback(""))
 
     def _csi_node_changed(self, old: volumes.CsiNode | None, new: volumes.CsiNode | None) -> None:
         if old is not None:
@@ -60,10 +69,14 @@ class Storage:
         """Names of PersistentVolumes that are attached, or on the way to it or from it."""
         return [one.spec.source.persistentVolumeName for one in self._attachments.indexed("node", node)]
 
-    def volumes_for(self, claim: volumes.Claim) -> Iterable[volumes.Volume]:
-        """Those of the claim's class that nobody has, or that are reserved for it."""
-        free = self.volumes.indexed("offered to", claim.class_name)
-        return free + self.volumes.indexed("offered to", f"{claim.class_name} {claim.metadata.key}")
+    def volumes_for(self, claim: volumes.Claim, labels: Mapping[str, str] | None = None) -> list[volumes.Volume]:
+        """Those of the claim's class that nobody has, or that are reserved for it.
+
+        With a node's `labels`, most free ones that it cannot reach are left out, and some may come twice.
+        """
+        places = ["free"] if labels is None else ["anywhere", *map("=".join, labels.items())]
+        keys = (f"{claim.class_name} {place}" for place in (*places, claim.metadata.key))
+        return [one for key in keys for one in self.volumes.indexed("offered to", key)]
 
     def capacities(self, storage_class: volumes.StorageClass) -> Iterable[volumes.StorageCapacity] | None:
         """How much storage the class's provisioner can still create, and where; None if it does not tell."""
@@ -78,9 +91,11 @@ class Storage:
         def settled() -> bool:
             return all(self._is_bound(binding) for binding in bindings) or self._given_up(bindings, node) != ""
 
+        claims = {one.claim.metadata.key for one in bindings}  # thousands of pods may wait for one provisioner
+        chosen = {one.volume.metadata.name for one in bindings if one.volume is not None}
         try:
             async with asyncio.timeout(timeout):
-                await first_of(self.claims.wait_for(settled), self.volumes.wait_for(settled))
+                await first_of(self.claims.wait_for(settled, claims), self.volumes.wait_for(settled, chosen))
                 # The claims' volumes have to be known as well.
                 await self.volumes.wait_for(lambda: all(self._is_known(binding) for binding in bindings))
         except TimeoutError:
@@ -115,6 +130,13 @@ class Storage:
 
 
 def _offered_to(volume: volumes.Volume) -> list[str]:
-    """All claims of its class, or only the one that it is reserved for. Most volumes of a cluster have a claim."""
-    reference = volume.spec.claimRef
-    return [volume.class_name if reference is None else f"{volume.class_name} {reference.key}"]
+    """The claim that it is reserved for, as most volumes are; or all of its class, on nodes with some label."""
+    if (reference := volume.spec.claimRef) is not None:
+        return [f"{volume.class_name} {reference.key}"]
+    required = volume.spec.nodeAffinity and volume.spec.nodeAffinity.required
+    places = ["free"] if required else ["free", "anywhere"]
+    for term in required.nodeSelectorTerms if required else ():
+        exact = (one for one in term.matchExpressions if one.operator == "In")
+        label = max(exact, key=lambda one: one.key.endswith("hostname"), default=None)
+        places += [f"{label.key}={value}" for value in label.values] if label else ["anywhere"]
+    return [f"{volume.class_name} {place}" for place in places]

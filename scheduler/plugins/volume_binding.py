@@ -31,23 +31,26 @@ class VolumeBinding:
         self._storage = storage
         #: By claim: the write that is under way for another pod, and its node. Pods that share a claim follow it.
         self._assumed: dict[str, tuple[Binding, str]] = {}
+        self._taken: set[str] = set()  # the names of their volumes
 
     def assume(self, bindings: Iterable[Binding], node: str) -> None:
         """To be called before `bindings` are written; `forget` once their claims are bound, or if that has failed."""
         for one in bindings:
-            self._assumed.setdefault(one.claim.metadata.key, (one, node))
+            if self._assumed.setdefault(one.claim.metadata.key, (one, node))[0] is one and one.volume is not None:
+                self._taken.add(one.volume.metadata.name)
 
     def forget(self, bindings: Iterable[Binding]) -> None:
         for one in bindings:
             if self._assumed.get(one.claim.metadata.key, (None, ""))[0] is one:
                 del self._assumed[one.claim.metadata.key]
+                self._taken.discard(one.volume.metadata.name if one.volume is not None else "")
 
     def check(self, bindings: Iterable[Binding], table: NodeTable, node: str) -> None:
         """Raises ValueError if a claim has got a volume that the node cannot reach, by its provisioner or otherwise."""
         for one in bindings:
             claim = self._storage.claims.get(one.claim.metadata.key)
             volume = self._storage.volumes.get(claim.spec.volumeName) if claim is not None else None
-            if volume is not None and not _reaches(volume, table, node):
+            if volume is not None and not _selects(_required(volume), table, node):
                 where = f'pv "{volume.metadata.name}" node affinity doesn\'t match node "{node}"'
                 raise ValueError(f"{where}: no matching NodeSelectorTerms")
 
@@ -75,7 +78,10 @@ class VolumeBinding:
                 waiting.append(claim)
             else:
                 return FilterResult(everywhere=UNBOUND)
-        if waiting:
+        if waiting and all(map(self._is_made_anywhere, waiting)):
+            for claim in waiting:
+                _add(reasons, NO_ROOM, table.live & ~self._room(claim, table))
+        elif waiting:
             missing, full = table.live.copy(), np.zeros(table.size, dtype=np.bool_)
             room = {claim.metadata.key: self._room(claim, table) for claim in waiting}
             for name, row in table.rows.items():
@@ -95,6 +101,8 @@ class VolumeBinding:
         if not claims:
             return None
         scores, free = np.zeros(table.size), {claim.metadata.key: self._free(claim, table) for claim in claims}
+        if all(map(self._is_made_anywhere, claims)) and not any((one >= 0).any() for one in free.values()):
+            return scores
         for row in np.flatnonzero(feasible):
             bindings = self.bindings_of(claims, table, table.names[int(row)]) or []
             used: dict[str, tuple[int, int]] = {}
@@ -109,6 +117,14 @@ class VolumeBinding:
             marks = [100 - asked * 100 // room if 0 < room >= asked else 0 for asked, room in used.values()]
             scores[row] = int(sum(marks) / len(marks) + 0.5) if marks else 0
         return scores
+
+    def _is_made_anywhere(self, claim: volumes.Claim) -> bool:
+        """Whether it would get a new volume on every node, as most claims do. Then no node needs a look of its own."""
+        found, meta = self._storage.classes.get(claim.class_name), claim.metadata
+        if found is None or found.provisioner == NO_PROVISIONER or found.allowedTopologies:
+            return False
+        has_node = meta.key in self._assumed or meta.annotations.get(volumes.SELECTED_NODE)
+        return not has_node and not self._storage.volumes_for(claim)
 
     def bindings(self, pod: PodInfo, table: NodeTable, node: str) -> list[Binding]:
         """`node` must have passed the filter."""
@@ -128,18 +144,17 @@ class VolumeBinding:
     def _binding(self, claim: volumes.Claim, chosen: list[Binding], table: NodeTable, node: str) -> Binding | None:
         assumed, chosen_node = self._assumed.get(claim.metadata.key, (None, ""))
         if assumed is not None and assumed.volume is not None:
-            return Binding(claim, assumed.volume) if _reaches(assumed.volume, table, node) else None
+            return Binding(claim, assumed.volume) if _selects(_required(assumed.volume), table, node) else None
         # A provisioner that cannot serve the node removes the annotation. Until then, it may be at work there.
         chosen_node = chosen_node or claim.metadata.annotations.get(volumes.SELECTED_NODE, "")
         if chosen_node not in ("", node):
             return None
-        if not chosen_node:
-            others = *chosen, *(one for one, _ in self._assumed.values())
-            taken = {one.volume.metadata.name for one in others if one.volume is not None}
-            free = [one for one in self._storage.volumes_for(claim) if one.metadata.name not in taken]
+        if not chosen_node and (there := table.nodes[table.rows[node]]) is not None:
+            offered, others = self._storage.volumes_for(claim, there.metadata.labels), [one.volume for one in chosen]
+            free = [one for one in offered if one.metadata.name not in self._taken and one not in others]
             # With a volume that is reserved for it, the claim gets no other one.
             own = [one for one in free if one.spec.claimRef and not volumes.mismatch(one, claim, is_reserved=True)]
-            volume = volumes.best_volume([one for one in own or free if _reaches(one, table, node)], claim)
+            volume = volumes.best_volume([one for one in own or free if _selects(_required(one), table, node)], claim)
             if volume is not None:
                 return Binding(claim, volume)
         return Binding(claim, None) if self._can_be_made(claim, table, node) else None
@@ -165,8 +180,7 @@ class VolumeBinding:
         if found is None or found.provisioner == NO_PROVISIONER:
             return False
         terms = [[Requirement(e.key, "In", e.values) for e in t.matchLabelExpressions] for t in found.allowedTopologies]
-        selector = NodeSelector(list(map(NodeSelectorTerm, terms)))
-        return not terms or bool(selectors.selector_mask(selector, table)[table.rows[node]])
+        return not terms or _selects(NodeSelector(list(map(NodeSelectorTerm, terms))), table, node)
 
 
 def _refusal(pod: PodInfo, key: str, claim: volumes.Claim | None) -> str:
@@ -190,9 +204,9 @@ def _required(volume: volumes.Volume) -> NodeSelector | None:
     return volume.spec.nodeAffinity.required if volume.spec.nodeAffinity is not None else None
 
 
-def _reaches(volume: volumes.Volume, table: NodeTable, node: str) -> bool:
+def _selects(selector: NodeSelector | None, table: NodeTable, node: str) -> bool:
     """Looks at this node alone: it is asked for each volume and node, so columns would take their time squared."""
-    selector, there = _required(volume), table.nodes[table.rows[node]]
+    there = table.nodes[table.rows[node]]
     return selector is None or (there is not None and selector.selects(node, there.metadata.labels))
 
 

@@ -30,9 +30,7 @@ class VolumeRestrictions:
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         claims = ((key, self._storage.claims.get(key)) for key in pod.claims)
         alone = {key for key, claim in claims if claim is not None and "ReadWriteOncePod" in claim.spec.accessModes}
-        if not alone:
-            return FilterResult()
-        taken = any(not alone.isdisjoint(other.claims) for _, other in self._cache.placed.values())
+        taken = any(key in self._cache.users for key in alone)
         return FilterResult({IN_USE: table.live.copy()}) if taken else FilterResult()
 
 
@@ -56,9 +54,11 @@ class NodeVolumeLimits:
                 reasons[f"{driver} CSI driver is not installed on the node"] = lacking
         full = np.zeros(table.size, dtype=np.bool_)
         for node, row in table.rows.items():
-            limits = self._storage.limits.get(node, {})
-            if not limits.keys().isdisjoint(wanted.values()):
-                full[row] = self._is_full(node, limits, wanted)
+            if (limits := self._storage.limits.get(node, {})).keys().isdisjoint(wanted.values()):
+                continue
+            # Most nodes are so far from their limits that their volumes need not be told apart.
+            most = len(wanted) + self._cache.claims_on.get(node, 0) + len(self._storage.attached(node))
+            full[row] = most > min(limits.values()) and self._is_full(node, limits, wanted)
         return FilterResult({name: mask for name, mask in {**reasons, TOO_MANY: full}.items() if mask.any()})
 
     def _is_full(self, node: str, limits: Mapping[str, int], wanted: Mapping[str, str]) -> bool:

@@ -1,0 +1,107 @@
+"""What a pod with a volume costs the scheduler among many nodes, volumes and other such pods."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from kubeclient.agreements.volumes import CLAIMS, CLASSES, VOLUMES, Claim, StorageClass, Volume
+from scheduler.plugins.volume_binding import NO_PROVISIONER, VolumeBinding
+from scheduler.pod_info import PodInfo
+from scheduler.queue import QueuePlace
+from scheduler.storage import Binding, Storage
+from scheduler.views import Pod
+from tests.steps import lines_run
+from tests.unit.scheduler.test_service import World
+from tests.unit.scheduler.worlds import make_pod
+
+HOST = "kubernetes.io/hostname"
+
+
+def cluster(nodes: int, provisioner: str = NO_PROVISIONER) -> World:
+    world, late = World(), {"metadata": {"name": "late"}, "volumeBindingMode": "WaitForFirstConsumer"}
+    world.add_nodes(*(f"n{number}" for number in range(nodes)))
+    world.show(CLASSES, StorageClass, {**late, "provisioner": provisioner})
+    return world
+
+
+def claimed(world: World, name: str) -> Pod:
+    """Shows a claim, and returns a pod with it."""
+    world.show(
+        CLAIMS, Claim, {"metadata": {"name": name, "namespace": "default"}, "spec": {"storageClassName": "late"}}
+    )
+    return make_pod(name, volumes=[{"name": "v", "persistentVolumeClaim": {"claimName": name}}])
+
+
+def add_volume(world: World, name: str, *terms: Any, **spec: Any) -> None:
+    spec |= {"storageClassName": "late", "nodeAffinity": {"required": {"nodeSelectorTerms": terms}} if terms else None}
+    world.show(VOLUMES, Volume, {"metadata": {"name": name}, "spec": spec, "status": {"phase": "Available"}})
+
+
+def on(*nodes: str, operator: str = "In") -> Any:
+    return {"matchExpressions": [{"key": HOST, "operator": operator, "values": nodes}]}
+
+
+@pytest.mark.parametrize(("provisioner", "most"), [(NO_PROVISIONER, 4.1), ("example.com/disk", 1.1)])
+def test_a_volume_on_each_node_costs_in_proportion_and_a_new_one_nothing_more(provisioner: str, most: float) -> None:
+    def cost(nodes: int) -> int:
+        world = cluster(nodes, provisioner)
+        for number in range(nodes if provisioner == NO_PROVISIONER else 0):
+            add_volume(world, f"v{number}", on(f"n{number}"))
+        plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+        return lines_run(lambda: plugin.filter(pod, world.service.cache.table))
+
+    assert cost(80) < most * cost(20)
+
+
+@pytest.mark.parametrize(
+    ("terms", "reached"),
+    [
+        ([], "012"),
+        ([on("n0", "n2")], "02"),
+        ([on("n0"), on("n1")], "01"),
+        ([on("n0"), on("n0", "n1", operator="NotIn")], "02"),
+        ([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}], "1"),
+    ],
+)
+def test_a_free_volume_is_found_on_each_node_that_reaches_it(terms: list[Any], reached: str) -> None:
+    world = cluster(3)
+    add_volume(world, "v", *terms)
+    plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+    assert "".join(one for one in "012" if plugin.bindings(pod, world.service.cache.table, f"n{one}")) == reached
+
+
+async def test_a_claim_or_a_reserved_volume_wakes_its_own_pods_and_a_free_volume_all() -> None:
+    world = cluster(1)
+    for name in "abc":
+        world.service.on_pod(None, claimed(world, name))
+    while (waiting := world.service.queue.pop(world.clock.monotonic())) is not None:
+        await world.service.schedule(waiting)
+    await world.settle()
+
+    def asleep() -> str:
+        return "".join(
+            uid[-1] for uid, one in world.service.queue.waiting.items() if one.place is QueuePlace.UNSCHEDULABLE
+        )
+
+    claimed(world, "a")
+    assert asleep() == "bc"
+    add_volume(world, "v", claimRef={"namespace": "default", "name": "b"})
+    assert asleep() == "c"
+    add_volume(world, "v")
+    assert asleep() == ""
+
+
+async def test_pods_that_wait_for_a_provisioner_look_only_at_their_own_claims() -> None:
+    world = cluster(1)
+    storage = Storage(world.informers)
+    for number in range(100):
+        claimed(world, f"c{number}")
+    waits = [
+        asyncio.create_task(storage.until_bound([Binding(one, None)], "n0", 60)) for one in storage.claims.values()
+    ]
+    await world.settle()
+    assert lines_run(lambda: claimed(world, "c0")) < 600
+    for one in waits:
+        one.cancel()
+    await asyncio.gather(*waits, return_exceptions=True)

@@ -84,10 +84,8 @@ def main() -> None:
             plane.start_scheduler()
             return uvloop.run(steps(plane, given.nodes, given.pods, given.services))
 
-    print(
-        f"{given.pods} pods, {given.services} Services, {given.nodes} nodes; median of {given.turns} turns\n",
-        flush=True,
-    )
+    size = f"{given.pods} pods, {given.services} Services, {given.nodes} nodes"
+    print(f"{size}; median of {given.turns} turns\n", flush=True)
     sides = beside.measured(given, measure)
     print(f"{'':12}{'ours':>10}{'':21}" + f"{'upstream':>10}{'':21}{'ratio':>8}{'CPU':>8}" * (len(sides) - 1))
     print(f"{'':12}" + f"{'seconds':>10}{'CPU s':>8}{'controllers':>13}" * len(sides))

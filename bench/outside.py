@@ -21,6 +21,7 @@ from typing import Any
 
 import msgspec
 
+from bench.beside import medians
 from component_base.clock import SystemClock
 from component_base.pki import CertificateAuthority, Usage
 from component_base.processes import children, cpu_seconds
@@ -128,7 +129,7 @@ def wrk(url: str, host: str, *more: str) -> tuple[int, float, float]:
     return int(found[5]), middle, slowest
 
 
-def chat(port: int) -> tuple[int, float, float]:
+async def chat(port: int) -> tuple[int, float, float]:
     """The same for messages that came back over 32 WebSockets; only their bytes matter to a proxy."""
     times: list[float] = []
     end = time.monotonic() + SECONDS
@@ -145,10 +146,7 @@ def chat(port: int) -> tuple[int, float, float]:
             times.append((time.monotonic() - sent) * 1000)
         writer.close()
 
-    async def talk_all() -> None:
-        await asyncio.gather(*(talk() for _ in range(CONNECTIONS)))
-
-    asyncio.run(talk_all())
+    await asyncio.gather(*(talk() for _ in range(CONNECTIONS)))
     return len(times), statistics.median(times), statistics.quantiles(times, n=100)[-1]
 
 
@@ -211,7 +209,7 @@ def compare(until_the_end: ExitStack) -> None:
                 url = f"https://{NODE}:{port + 1}/"
                 loads["requests on open TLS connections"] = partial(wrk, url, host)
                 loads["requests on new TLS connections"] = partial(wrk, url, host, "-H", "Connection: close")
-                loads["WebSocket messages"] = partial(chat, port)
+                loads["WebSocket messages"] = partial(asyncio.run, chat(port))
             for what, load in loads.items():
                 before = spent(pid)
                 count, *times = client.do(load)
@@ -220,5 +218,5 @@ def compare(until_the_end: ExitStack) -> None:
     for what, by_name in rows.items():
         print(f"\n{what.ljust(36)}{'a second':>10}{'median':>12}{'p99':>12}{'CPU':>12}")
         for name, figures in by_name.items():
-            rate, middle, slowest, used = (statistics.median(column) for column in zip(*figures, strict=True))
+            rate, middle, slowest, used = medians(figures)
             print(f"{name.ljust(36)}{rate:>10,.0f}{middle:>9.1f} ms{slowest:>9.1f} ms{used:>9.0f} µs")

@@ -50,7 +50,7 @@ class Plane(ExitStack):
         certificates: Certificates | None = None,
     ) -> None:
         super().__init__()
-        self._folder, self.upstream, self._flags = folder, upstream, flags
+        self._folder, self.upstream = folder, upstream
         self._election = "--leader-elect-retry-period=5s" if elects else "--leader-elect=false"
         self._certificates = certificates or Certificates.create(folder / "pki", MASTERS)  # whose requests never wait
         if not (proxies := self._certificates.folder / "front-proxy-ca.crt").exists():  # planes may share the folder

@@ -41,8 +41,7 @@ async def make_namespace(client: RestClient, name: str) -> None:
 
 async def now(client: RestClient, path: str) -> str:
     """The revision of a collection."""
-    found: str = (await client.get(path, {"limit": "1"}))["metadata"]["resourceVersion"]
-    return found
+    return (await client.get(path, {"limit": "1"}))["metadata"]["resourceVersion"]
 
 
 async def followed(client: RestClient, path: str, since: str) -> AsyncIterator[WatchEvent]:

@@ -30,16 +30,7 @@ from kube_proxy.policies.views import NetworkPolicy, PodAddress
 from kube_proxy.rules.base import Network
 from kube_proxy.service import ProxyService
 from kube_proxy.views import EndpointSlice, Service
-from kubeclient.agreements.routes import (
-    HTTP_PORT,
-    BackendShare,
-    ProxyListener,
-    RouteBackend,
-    RouteRule,
-    RoutesDocument,
-    Site,
-    pack,
-)
+from kubeclient.agreements import routes
 from kubeclient.informer import Informers
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
@@ -191,9 +182,9 @@ class Ingresses(Bed):
         self.write = HttpProxy(secrets, self._informers, self._process, where, clock).sync
         for number in range(count):
             self._move(number, 0)
-            rule = RouteRule(shares=(BackendShare(RouteBackend("bench", f"s{number}", "http")),))
-            listener = ProxyListener(HTTP_PORT, sites=(Site(f"{number}.example.com", (rule,)),))
-            data = pack(RoutesDocument((listener,)))
+            rule = routes.RouteRule(shares=(routes.BackendShare(routes.RouteBackend("bench", f"s{number}", "http")),))
+            listener = routes.ProxyListener(routes.HTTP_PORT, sites=(routes.Site(f"{number}.example.com", (rule,)),))
+            data = routes.pack(routes.RoutesDocument((listener,)))
             outside.put(secrets, {"metadata": {"name": f"bench.{number}", "namespace": "skiff-ingress"}, "data": data})
 
     def _move(self, number: int, turn: int) -> None:
@@ -230,9 +221,7 @@ def compare(what: str, make: Callable[[Place, int], Any], sizes: Sequence[int]) 
     rows += [(name, [statistics.mean(lists[name]) for lists in spent]) for name in spent[0]]
     print(f"\n{what.ljust(36)}" + "".join(f"{size:>10,}" for size in sizes))
     for name, values in rows:
-        print(
-            name.ljust(36) + "".join(f"{value:>7.2f} ms" if value < 1000 else f"{value:>7.0f} ms" for value in values)
-        )
+        print(name.ljust(36) + "".join(f"{value:>7.{2 if value < 1000 else 0}f} ms" for value in values))
 
 
 def main() -> None:

@@ -34,17 +34,14 @@ class Lab:
         self.made = made
         self.folder = folder
         self.lan = lan
-        self.hosts = self._first_hosts()
+        self.take_network(lan.net)
         self.certificates = folder / "certificates"
         self._say = say
-
-    def _first_hosts(self) -> list[Host]:
-        return [Host(name, number, self.folder / name, self.lan) for name, number in numbers(self.made).items()]
 
     def take_network(self, net: str) -> None:
         """Gives all hosts other addresses, for the next time that they are connected."""
         self.lan = Lan(self.lan.name, net)
-        self.hosts = self._first_hosts()
+        self.hosts = [Host(name, number, self.folder / name, self.lan) for name, number in numbers(self.made).items()]
 
     def of(self, kind: str) -> list[Host]:
         return [host for host in self.hosts if host.name.startswith(kind)]
@@ -74,8 +71,9 @@ class Lab:
         """Starts the first master; the others join it, then the workers."""
         self._start_others()
         first, *others = self.masters
-        self._skiff(first, "up", "--no-kubeconfig", *self._store_flags(), *self._without_pods())
-        self._join(others, self._without_pods(), "--control-plane")
+        without_pods = ("--no-pods",) if self.made.masters > 1 else ()
+        self._skiff(first, "up", "--no-kubeconfig", *self._store_flags(), *without_pods)
+        self._join(others, without_pods, "--control-plane")
         self._join(self.workers, ())
 
     def bring_back(self) -> None:
@@ -127,9 +125,6 @@ class Lab:
 
     def write_kubeconfig(self, path: Path) -> None:
         user_kubeconfig.write(path, self.kubeconfig())
-
-    def _without_pods(self) -> tuple[str, ...]:
-        return ("--no-pods",) if self.made.masters > 1 else ()
 
     def _store_flags(self) -> tuple[str, ...]:
         if not self.stores:

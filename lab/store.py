@@ -28,7 +28,7 @@ def start(
     """
     own, ca = certificates / host.address, certificates / "ca.crt"
     client, peer = f"https://{host.address}:2379", f"https://{host.address}:2380"
-    pair = (own / "server.crt", own / "server.key")
+    tls = f"cert-file={own}/server.crt", f"key-file={own}/server.key", f"trusted-ca-file={ca}", "client-cert-auth"
     flags = [
         f"--name={host.name}",
         f"--data-dir={host.folder / 'etcd'}",
@@ -37,11 +37,7 @@ def start(
         f"--listen-peer-urls={peer}",
         f"--initial-advertise-peer-urls={peer}",
         "--initial-cluster=" + ",".join(f"{one.name}=https://{one.address}:2380" for one in members),
-        *(
-            f"--{prefix}{flag}"
-            for prefix in ("", "peer-")
-            for flag in (f"cert-file={pair[0]}", f"key-file={pair[1]}", f"trusted-ca-file={ca}", "client-cert-auth")
-        ),
+        *(f"--{prefix}{flag}" for prefix in ("", "peer-") for flag in tls),
     ]
     if program == "skiff" and have_moved:
         addresses = host.folder / "members"

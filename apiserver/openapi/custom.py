@@ -102,8 +102,7 @@ def converted(raw: Obj, dialect: int) -> Obj:
         result["anyOf"] = [{"type": "integer"}, {"type": "string"}]
     if raw.get(EMBEDDED) and not (dialect == V2 and raw.get(PRESERVE)):
         meta = _reference(f"{_META}ObjectMeta", dialect, _METADATA)
-        own = {"apiVersion": _API_VERSION, "kind": _KIND, "metadata": meta}
-        result["properties"] = {**result.get("properties", {}), **own}
+        result.setdefault("properties", {}).update(apiVersion=_API_VERSION, kind=_KIND, metadata=meta)
         needed = list(result.get("required") or ())
         result["required"] = [*needed, *(name for name in ("kind", "apiVersion") if name not in needed)]
     return result

@@ -68,13 +68,12 @@ def _of_all_kinds(dialect: int) -> dict[str, Obj]:
     return schemas.reachable(schemas.load(dialect), custom.SHARED)
 
 
-def _of_resources(resources: Iterable[ResourceInfo], definitions: dict[str, Obj], dialect: int) -> Iterator[Operation]:
+def _of_resources(resources: Sequence[ResourceInfo], definitions: dict[str, Obj], dialect: int) -> Iterator[Operation]:
     """Adds the schemas of custom kinds to `definitions`."""
-    listed = list(resources)
-    for info in listed:
+    for info in resources:
         definitions |= custom.definitions(info, dialect)
     names: Names = schemas.by_kind(definitions)
-    for info in listed:
+    for info in resources:
         yield from operations.Resource(info, names).operations()
 
 

@@ -24,6 +24,7 @@ _ITEM_VERBS = ("get", "update", "patch", "delete")
 _METHODS = {"get": "get", "list": "get", "watch": "get", "create": "post", "update": "put", "patch": "patch"}
 _METHODS |= {"delete": "delete", "deletecollection": "delete"}
 _WORDS = {"get": "read", "update": "replace"}
+_CODES = {"create": (200, 201, 202), "update": (200, 201), "patch": (200, 201), "delete": (200, 202)}
 _ACTIONS = {"create": "post", "update": "put"}
 #: The methods that a proxy forwards, and those that open any other connection.
 _PROXIED, _CONNECTING = ("get", "put", "post", "delete", "options", "head", "patch"), ("get", "post")
@@ -168,9 +169,7 @@ class Resource:
         custom = self._info.custom is not None
         options, bodies = _OPTIONS[verb], {"patch": PATCH, "delete": DELETE_OPTIONS, "deletecollection": DELETE_OPTIONS}
         body = bodies.get(verb, answer if verb in ("create", "update") else "")
-        codes = {"create": (200, 201, 202), "update": (200, 201), "patch": (200, 201), "delete": (200, 202)}.get(
-            verb, (200,)
-        )
+        codes = _CODES.get(verb, (200,))
         takes: tuple[str, ...] = ANYTHING
         if custom:
             options = {"get": parameters.GET, "deletecollection": parameters.LIST}.get(verb, options)

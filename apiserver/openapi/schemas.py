@@ -138,13 +138,12 @@ def convert(schema: Any, dialect: int) -> Any:
 def reachable(schemas: Mapping[str, Obj], roots: Iterable[str]) -> dict[str, Obj]:
     """The schemas that `roots` refer to, directly or through others, and `roots` themselves."""
     found: dict[str, Obj] = {}
-    waiting = [name for name in roots if name in schemas]
+    waiting = list(roots)
     while waiting:
         name = waiting.pop()
-        if name in found:
-            continue
-        found[name] = schemas[name]
-        waiting += [one for one in references(schemas[name]) if one in schemas]
+        if name in schemas and name not in found:
+            found[name] = schemas[name]
+            waiting += references(schemas[name])
     return found
 
 

@@ -8,10 +8,10 @@ import msgspec
 
 from component_base.clock import SystemClock
 from skiff.cluster import backup as backups
-from skiff.cluster import bootstrap_tokens, host, launch, schedule, settings
+from skiff.cluster import host, launch, schedule, settings
 from skiff.cluster.settings import DEFAULT_STATE, ClusterSettings, Layout
 from skiff.commands.conventions import STATE_DIR, Progress, stop
-from skiff.commands.token import control_plane
+from skiff.commands.token import control_plane, seconds_of
 
 SHORTEST_SECONDS = 300.0
 
@@ -56,10 +56,7 @@ def _plan(wanted: ClusterSettings, layout: Layout, folder: Path | None, every: s
     if every != "never":
         if folder is None or folder.is_file():
             stop("--every: name a folder for the files; see `skiff backup --help`", 2)
-        try:
-            seconds = bootstrap_tokens.parse_ttl(every)
-        except ValueError as error:
-            stop(f"--every: {error}", 2)
+        seconds = seconds_of("--every", every, 2)
         if seconds < SHORTEST_SECONDS:
             stop("--every: the shortest time is 5m", 2)
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -11,9 +11,8 @@ from apimachinery import timestamps
 from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
-from skiff.cluster import bootstrap_tokens
 from skiff.commands.conventions import ENTRANCE, STATE_DIR, stop
-from skiff.commands.token import ask, control_plane
+from skiff.commands.token import ask, control_plane, seconds_of
 
 ACCOUNTS = "/api/v1/namespaces/{}/serviceaccounts"
 BINDINGS = "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings"
@@ -42,10 +41,7 @@ def dashboard(state_dir: Path, server: str, account: str, ttl: str) -> None:
     namespace, _, name = account.partition("/")
     if account and not (namespace and name):
         stop(f"--account: {account!r} is not of the form NAMESPACE/NAME")
-    try:
-        seconds = int(bootstrap_tokens.parse_ttl(ttl))
-    except ValueError as error:
-        stop(f"--ttl: {error}")
+    seconds = int(seconds_of("--ttl", ttl))
     if seconds < SHORTEST_SECONDS:
         stop("--ttl: a token lives ten minutes or longer")
     said = f"Open {server or wanted.server}/ui/ and log in with this token:\n"

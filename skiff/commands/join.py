@@ -39,8 +39,8 @@ class JoinOptions:
 @click.option("--ca-hash", default="", help="sha256:… of the cluster's authority, from the same place.")
 @click.option("--control-plane", "as_master", is_flag=True, help="Make this host a further master.")
 @click.option("--certificate-key", default="", help="Opens the shared keys; `skiff token create --control-plane`.")
-@click.option("--node-name", default=None, help="Name of this node; the host's name by default.")
-@click.option("--node-ip", default=None, help=NODE_IP)
+@click.option("--node-name", help="Name of this node; the host's name by default.")
+@click.option("--node-ip", help=NODE_IP)
 @STATE_DIR
 @PODS
 @REGISTRY_MIRROR

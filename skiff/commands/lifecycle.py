@@ -76,7 +76,6 @@ def doctor(state_dir: Path) -> None:
 
     Exit code 1 if something necessary is missing.
     """
-    bad = 0
     layout = Layout.of(state_dir)
     try:
         wanted = settings.load(layout.settings)
@@ -90,8 +89,7 @@ def doctor(state_dir: Path) -> None:
         click.echo(f"{mark}  {finding.subject}: {finding.detail}")
         if not finding.ok:
             click.echo(f"      {finding.advice}")
-            bad += finding.fatal
-    raise SystemExit(1 if bad else 0)
+    raise SystemExit(1 if any(one.fatal and not one.ok for one in found) else 0)
 
 
 @click.command(short_help="the log of a service")

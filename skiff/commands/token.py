@@ -46,10 +46,7 @@ def token_create(
     layout, wanted = control_plane(state_dir)
     ttl = ttl or (shared_keys.DEFAULT_TTL if for_master else bootstrap_tokens.DEFAULT_TTL)
     given_usages, given_groups = _words(usages), _words(groups)
-    try:
-        seconds = bootstrap_tokens.parse_ttl(ttl)
-    except ValueError as error:
-        stop(f"--ttl: {error}")
+    seconds = seconds_of("--ttl", ttl)
     if unknown := set(given_usages) - set(bootstrap_tokens.USAGES):
         stop(f"--usages: {unknown.pop()!r} is none of {', '.join(bootstrap_tokens.USAGES)}")
     if bad := [name for name in given_groups if not name.startswith("system:bootstrappers:")]:
@@ -141,6 +138,14 @@ def ask(layout: Layout, question: Callable[[RestClient], Awaitable[T]]) -> T:
         stop(f"{error}; `skiff up` makes it")
     except httpx.TransportError as error:
         stop(f"the apiserver does not answer ({error}); `skiff status` shows what runs")
+
+
+def seconds_of(flag: str, text: str, code: int = 1) -> float:
+    """Ends the command with `code` if the flag's value is no duration."""
+    try:
+        return bootstrap_tokens.parse_ttl(text)
+    except ValueError as error:
+        stop(f"{flag}: {error}", code)
 
 
 def _words(text: str) -> tuple[str, ...]:

@@ -16,18 +16,9 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import check_docker
 from cri_shim.images.built_in import TOOLBOX_IMAGE
-from skiff.cluster import (
-    bootstrap_tokens,
-    encryption,
-    host,
-    launch,
-    outside_store,
-    plan,
-    settings,
-    starting,
-    user_kubeconfig,
-)
+from skiff.cluster import encryption, host, launch, outside_store, plan, settings, starting, user_kubeconfig
 from skiff.cluster.backup import check_finished
+from skiff.cluster.bootstrap_tokens import parse_ttl
 from skiff.cluster.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.user_kubeconfig import CONTEXT
 from skiff.commands.conventions import STATE_DIR, Progress, stop
@@ -70,39 +61,35 @@ PODS = click.option(
 
 @click.command(short_help="start (or make) the cluster on this host")
 @STATE_DIR
-@click.option("--node-name", default=None, help="Name of this node; the host's name by default.")
-@click.option("--node-ip", default=None, help=NODE_IP)
-@click.option("--service-cidr", default=None, help="Range of Services (10.96.0.0/16), or one of each IP family.")
-@click.option("--pod-cidr", default=None, help="Range of pods (10.244.0.0/16), or one of each IP family.")
-@click.option("--cluster-domain", default=None, help="DNS domain of the cluster (cluster.local).")
-@click.option("--apiserver-port", type=click.IntRange(1, 65535), default=None, help="Port of the apiserver (6443).")
+@click.option("--node-name", help="Name of this node; the host's name by default.")
+@click.option("--node-ip", help=NODE_IP)
+@click.option("--service-cidr", help="Range of Services (10.96.0.0/16), or one of each IP family.")
+@click.option("--pod-cidr", help="Range of pods (10.244.0.0/16), or one of each IP family.")
+@click.option("--cluster-domain", help="DNS domain of the cluster (cluster.local).")
+@click.option("--apiserver-port", type=click.IntRange(1, 65535), help="Port of the apiserver (6443).")
 @click.option(
     "--apiserver-name", "extra_names", multiple=True, help="Further name or address for the apiserver's certificate."
 )
-@click.option("--etcd-servers", default=None, help="URLs of a store to use instead of our own, comma-separated.")
+@click.option("--etcd-servers", help="URLs of a store to use instead of our own, comma-separated.")
 @click.option(
     "--etcd-certificates",
     type=click.Path(path_type=Path, file_okay=False, exists=True),
-    default=None,
     help="Folder with ca.crt, client.crt and client.key for --etcd-servers; `skiff certs store` makes one.",
 )
 @click.option(
     "--container-runtime",
     type=click.Choice(["shim", "containerd", "docker"]),
-    default=None,
     help="What runs the pods: our CRI shim on containerd (shim) or on this host's Docker, or containerd's own plugin.",
 )
 @PODS
 @REGISTRY_MIRROR
 @click.option(
     "--load-balancer-pool",
-    default=None,
     metavar="ADDRESSES",
     help="Addresses for Services of type LoadBalancer: FIRST-LAST or a CIDR, comma-separated; '' for the nodes' own.",
 )
 @click.option(
     "--history",
-    default=None,
     metavar="DURATION",
     help="Keep past states of all objects for so long (5m), for `skiffctl history` and the dashboard; takes memory. "
     "Give it on each master; those that join later take it over.",
@@ -116,7 +103,6 @@ PODS = click.option(
 @click.option(
     "--metrics",
     type=click.Choice(["host", "pods"]),
-    default=None,
     help="Who can read those of scheduler, controller manager and proxy: this host, or also pods with the right to, "
     "such as kube-prometheus. Give it on each host; those that join later take it over.",
 )
@@ -254,7 +240,7 @@ def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process
 def kept_history(text: str) -> float:
     """The value of --history in seconds. Tells the user what it costs. Raises SettingsError."""
     try:
-        seconds = bootstrap_tokens.parse_ttl(text)
+        seconds = parse_ttl(text)
     except ValueError:
         seconds = 0.0
     if not SHORTEST_HISTORY <= seconds <= LONGEST_HISTORY:
@@ -273,10 +259,8 @@ def say_what_next(with_context: bool, layout: Layout) -> None:
         click.echo(
             "\nkubectl is not installed: see https://kubernetes.io/docs/tasks/tools. skiffctl takes the same words."
         )
-    example = (
-        f"apply -f {SAMPLE}" if SAMPLE.exists() else f"create deployment hello --image={TOOLBOX_IMAGE} -- sleep 1d"
-    )
+    example = f"create deployment hello --image={TOOLBOX_IMAGE} -- sleep 1d"
     click.echo("\nThe cluster is up. Try:")
-    for command in ("get nodes,pods -A", example):
+    for command in ("get nodes,pods -A", f"apply -f {SAMPLE}" if SAMPLE.exists() else example):
         click.echo(f"  {prefix}{client} {command}")
     click.echo(f"  {status}")

@@ -73,12 +73,8 @@ def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: 
         return found
     if default_type:
         return [target(catalog.find(default_type), name) for name in words]
-    types: list[Resource] = []
-    for word in words[0].split(","):
-        types += catalog.category(word) or [catalog.find(word)]
-    if len(words) == 1:
-        return [target(type_) for type_ in types]
-    return [target(type_, name) for type_ in types for name in words[1:]]
+    types = [type_ for word in words[0].split(",") for type_ in catalog.category(word) or [catalog.find(word)]]
+    return [target(type_, name) for type_ in types for name in words[1:] or [""]]
 
 
 async def resolve(session: Session, words: Sequence[str], *, everywhere: bool = False) -> list[ObjectTarget]:
@@ -91,14 +87,14 @@ async def listed(
     selector: str = "",
     field_selector: str = "",
     state: dict[str, str] | None = None,
-) -> list[dict[str, Any]]:
+) -> list[Obj]:
     """The objects of a target, each with its apiVersion and kind; raises StatusError for a missing one.
 
     `state` is the query for a past state of a list.
     """
     if target.name:
         return [await session.client.get(target.path)]
-    items: list[dict[str, Any]] = []
+    items: list[Obj] = []
     params = query(selector, field_selector)
     while True:
         answer = await session.client.get(target.path, {**params, **(state or {})})

@@ -77,8 +77,7 @@ async def _list(session: Session, no_headers: bool) -> None:
             name = f"{resource}.{group}" if group else resource
             rows.append([name, "[]", _words(rule.get("resourceNames")), _words(rule.get("verbs"))])
     for rule in status.get("nonResourceRules") or ():
-        for url in rule.get("nonResourceURLs") or ():
-            rows.append(["", f"[{url}]", "[]", _words(rule.get("verbs"))])
+        rows += [["", f"[{url}]", "[]", _words(rule.get("verbs"))] for url in rule.get("nonResourceURLs") or ()]
     show(rows)
 
 

@@ -96,9 +96,8 @@ async def api_resources_command(session: Session, output: str, no_headers: bool,
     rows = [] if no_headers or output == "name" else [_HEADS]
     for one in found:
         cells = [one.plural, ",".join(one.short_names), one.api_version, str(one.namespaced).lower(), one.kind]
-        rows.append(
-            [one.group_resource] if output == "name" else [*cells, ",".join(one.verbs), ",".join(one.categories)]
-        )
+        cells += [",".join(one.verbs), ",".join(one.categories)]
+        rows.append([one.group_resource] if output == "name" else cells)
     show(rows if output == "wide" else [row[:5] for row in rows])
 
 

@@ -85,10 +85,7 @@ def _minified(document: dict[str, Any]) -> dict[str, Any]:
     if context is None:
         raise Failure("current-context must exist in order to minify")
     keep = {"clusters": context["context"].get("cluster"), "users": context["context"].get("user"), "contexts": name}
-    return {
-        key: [one for one in value if one["name"] == keep[key]] if key in keep else value
-        for key, value in document.items()
-    }
+    return document | {key: [one for one in document[key] if one["name"] == keep[key]] for key in keep}
 
 
 @command("get-contexts", "no-headers", config_command)

@@ -63,8 +63,8 @@ def remote(word: str) -> tuple[str, str, str] | None:
     place, colon, path = word.partition(":")
     if not colon or place.startswith((".", "/")):
         return None
-    namespace, slash, pod = place.rpartition("/")
-    return (namespace if slash else "", pod, path)
+    namespace, _, pod = place.rpartition("/")
+    return namespace, pod, path
 
 
 def unpack(packed: tempfile.SpooledTemporaryFile[bytes], name: str, destination: Path) -> None:

@@ -309,9 +309,8 @@ def with_subjects(function: Any) -> Any:
 
 def subjects_of(session: Session, given: dict[str, Any]) -> list[Obj]:
     """The subjects of a binding, from the flags of `with_subjects`."""
-    subjects: list[Obj] = []
-    for key, kind in (("users", "User"), ("groups", "Group")):
-        subjects += [{"kind": kind, "apiGroup": _RBAC, "name": one} for one in given.pop(key)]
+    subjects = [{"kind": "User", "apiGroup": _RBAC, "name": one} for one in given.pop("users")]
+    subjects += [{"kind": "Group", "apiGroup": _RBAC, "name": one} for one in given.pop("groups")]
     for one in given.pop("serviceaccounts"):
         namespace, colon, account = one.partition(":")
         if not colon:

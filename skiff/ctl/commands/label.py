@@ -68,9 +68,9 @@ async def _change(
         elif value is not None and have.get(key, value) != value and not given["overwrite"] and key != CAUSE:
             raise Failure(f"'{key}' already has a value ({have[key]}), and --overwrite is false")
     new = {key: value for key, value in changes.items() if have.get(key) != value}
-    past = "labeled" if word == "label" else "annotated"
+    past = "annotated"
     if word == "label":
-        past = "not labeled" if not new else "unlabeled" if all(v is None for v in new.values()) else past
+        past = "not labeled" if not new else "unlabeled" if all(v is None for v in new.values()) else "labeled"
     metadata: dict[str, Any] = {field: new}
     if given["resource_version"]:
         metadata["resourceVersion"] = given["resource_version"]

@@ -5,6 +5,7 @@ from typing import Any
 
 import click
 
+from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.rounding import half_away_from_zero
 from skiff.ctl.failures import Failure, lines
@@ -55,7 +56,7 @@ async def logs_command(session: Session, **given: Any) -> None:
         await _copy(session, source, parameters, given)
 
 
-async def _sources(session: Session, given: dict[str, Any]) -> list[tuple[str, str, str]]:
+async def _sources(session: Session, given: Obj) -> list[tuple[str, str, str]]:
     """Namespace, pod and container of each log."""
     words, container = given["words"], given["container"]
     if given["selector"]:
@@ -88,7 +89,7 @@ async def _sources(session: Session, given: dict[str, Any]) -> list[tuple[str, s
     return found
 
 
-def _parameters(given: dict[str, Any]) -> dict[str, str]:
+def _parameters(given: Obj) -> dict[str, str]:
     parameters = {name: "true" for name in ("follow", "previous", "timestamps") if given[name]}
     tail = _SELECTED_TAIL if given["tail"] is None and given["selector"] else given["tail"]
     if tail is not None and tail >= 0:
@@ -102,9 +103,7 @@ def _parameters(given: dict[str, Any]) -> dict[str, str]:
     return parameters | {name: str(value) for name, value in more.items() if value}
 
 
-async def _copy(
-    session: Session, source: tuple[str, str, str], parameters: dict[str, str], given: dict[str, Any]
-) -> None:
+async def _copy(session: Session, source: tuple[str, str, str], parameters: dict[str, str], given: Obj) -> None:
     namespace, pod, container = source
     path = f"/api/v1/namespaces/{namespace}/pods/{pod}/log"
     prefix = f"[pod/{pod}/{container}] ".encode() if given["prefix"] or given["all_pods"] else b""

@@ -170,19 +170,16 @@ async def taint_command(session: Session, words: tuple[str, ...], overwrite: boo
 def changed(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[list[dict[str, Any]], str]:
     """The new taints, and the message to print. Raises Failure."""
     taints: list[dict[str, Any]] = list((node.get("spec") or {}).get("taints") or ())
-    added = removed = False
     for change in changes:
-        away = change.endswith("-")
         rest, _, effect = change.removesuffix("-").partition(":")
         key, _, value = rest.partition("=")
         if effect and effect not in ("NoSchedule", "PreferNoSchedule", "NoExecute"):
             raise Failure(f"invalid taint effect: {effect}, unsupported taint effect")
         same = [one for one in taints if one["key"] == key and (not effect or one["effect"] == effect)]
         taints = [one for one in taints if one not in same]
-        if away:
+        if change.endswith("-"):
             if not same:
                 raise Failure(f'taint "{change.removesuffix("-")}" not found')
-            removed = True
             continue
         if not effect:
             raise Failure(f"invalid taint spec: {change}")
@@ -192,5 +189,5 @@ def changed(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[
                 "and --overwrite is false"
             )
         taints.append({"key": key, "effect": effect, **({"value": value} if value else {})})
-        added = True
-    return taints, "modified" if added and removed else "tainted" if added else "untainted"
+    done = {"untainted" if change.endswith("-") else "tainted" for change in changes}
+    return taints, done.pop() if len(done) == 1 else "modified"

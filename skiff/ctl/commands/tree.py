@@ -77,9 +77,8 @@ def drawn(top: dict[str, Any], objects: list[dict[str, Any]], now: float, marked
         metadata = obj["metadata"]
         mark = " *" if metadata["uid"] == marked and start else ""
         rows.append([f"{start}{obj['kind']}/{metadata['name']}{mark}", *_state(obj), ages.of(obj, now)])
-        under = sorted(
-            children.get(metadata["uid"], {}).values(), key=lambda one: (one["kind"], one["metadata"]["name"])
-        )
+        under = [*children.get(metadata["uid"], {}).values()]
+        under.sort(key=lambda one: (one["kind"], one["metadata"]["name"]))
         for number, one in enumerate(under, 1):
             last = number == len(under)
             draw(one, below + ("└─" if last else "├─"), below + ("  " if last else "│ "))

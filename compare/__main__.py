@@ -14,43 +14,21 @@ import sys
 import tempfile
 from collections import Counter
 from collections.abc import Iterator
+from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 from compare import bodies
-from compare.cases import (
-    Case,
-    access,
-    definitions,
-    documents,
-    fuller,
-    objects,
-    patches,
-    reading,
-    subresources,
-    turns,
-    verbs,
-)
+from compare.cases import Case, verbs
 from compare.comparison import Comparison
 from compare.differences import Difference
 from compare.report import Report
 from compare.servers import PROGRAMS, pair, stop_all
 from compare.stories import drawn, run
 
-#: Each with the number of cases it makes in one round; a round makes some 200 requests.
-SUBJECTS = {
-    "objects": (objects.make, 2),
-    "patches": (patches.make, 3),
-    "reading": (reading.make, 1),
-    "definitions": (definitions.make, 1),
-    "access": (access.make, 1),
-    "verbs": (verbs.make, 4),
-    "documents": (documents.make, 2),
-    # Only when asked for.
-    "fuller": (fuller.make, 0),
-    "subresources": (subresources.make, 0),
-    "turns": (turns.make, 0),
-}
+#: The modules in `cases/`, each with the number of cases it makes in one round; a round makes some 200 requests.
+SUBJECTS = {"objects": 2, "patches": 3, "reading": 1, "definitions": 1, "access": 1, "verbs": 4, "documents": 2}
+SUBJECTS |= {"fuller": 0, "subresources": 0, "turns": 0}  # only when asked for
 #: From this number of requests on, a run is complete: it covers every combination of kind and verb. That of stories.
 FULL, MANY_STORIES = 10_000, 500
 #: The number of the first additional case for missing combinations: the same in each run, whatever came before.
@@ -67,7 +45,8 @@ def cases(seed: int, only: str) -> Iterator[tuple[str, Case]]:
     wanted, _, number = only.partition(":")
     numbers = Counter[str]()
     while True:
-        for subject, (make, share) in SUBJECTS.items():
+        for subject, share in SUBJECTS.items():
+            make = import_module(f"compare.cases.{subject}").make
             for _ in range(share if not wanted else subject == wanted):
                 at = int(number) if number else numbers[subject]
                 numbers[subject] += 1

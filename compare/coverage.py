@@ -75,5 +75,5 @@ class Coverage:
         return {kind for kind, verb in combinations() if self.times[kind, verb] < LEAST}
 
     def rarest(self) -> str:
-        (kind, verb), times = min(((one, self.times[one]) for one in sorted(combinations())), key=lambda one: one[1])
-        return f"{times} times {verb} of {kind}"
+        kind, verb = min(sorted(combinations()), key=lambda one: self.times[one])
+        return f"{self.times[kind, verb]} times {verb} of {kind}"

@@ -15,8 +15,9 @@ HANG_SECONDS = 60.0
 SERVED_SECONDS = 30.0
 #: Servers close connections that nobody uses.
 IDLE_SECONDS = 30.0
+KEPT = ("uid", "resourceVersion", "continue")
 #: `@name.uid@` stands for the uid in the answer that was kept as `name`.
-REFERENCE = re.compile(r"@([a-z]+)\.(uid|resourceVersion|continue)@")
+REFERENCE = re.compile(rf"@([a-z]+)\.({'|'.join(KEPT)})@")
 JSON = "application/json"
 _NOT_YET = (404, 429)
 
@@ -103,9 +104,7 @@ class Peer:
         if request.keep:
             metadata = body.get("metadata") if isinstance(body, dict) else None
             known = metadata if isinstance(metadata, dict) else {}
-            self.kept[request.keep] = {
-                name: str(known.get(name, "")) for name in ("uid", "resourceVersion", "continue")
-            }
+            self.kept[request.keep] = {name: str(known.get(name, "")) for name in KEPT}
         found = {name.lower(): response.headers.get_all(name, []) for name in response.headers}
         return ComparedResponse(response.status, found, body)
 

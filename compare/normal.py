@@ -82,14 +82,9 @@ def _essential(items: list[Any], name: str) -> list[Any]:
         # They are in the order of their times, which are whole seconds.
         return sorted(entries, key=_manager)
     if name in _RULES:
-        return sorted((item for item in items if item != _VENDORS_RULE), key=lambda item: json.dumps(item))
-    return [
-        item
-        for item in items
-        if item != {"configMap": _VENDORS}
-        and not _name(item).startswith(_VENDORS_NAMES)
-        and not _MOMENTARY.fullmatch(_name(item))
-    ]
+        return sorted((item for item in items if item != _VENDORS_RULE), key=json.dumps)
+    common = (item for item in items if item != {"configMap": _VENDORS} and not _name(item).startswith(_VENDORS_NAMES))
+    return [item for item in common if not _MOMENTARY.fullmatch(_name(item))]
 
 
 def _manager(entry: Any) -> list[str]:
@@ -127,9 +122,8 @@ class Normal:
     def __init__(self, request: ComparedRequest, now: datetime) -> None:
         self._now = now
         self._stepwise = request.stepwise
-        prefixes = {
-            json.loads(f'"{found}"')[:_LONGEST_PREFIX] for found in _GENERATE_NAME.findall(request.text()) if found
-        }
+        quoted = _GENERATE_NAME.findall(request.text())
+        prefixes = {json.loads(f'"{one}"')[:_LONGEST_PREFIX] for one in quoted if one}
         # Messages quote the prefix.
         forms = {form for one in prefixes for form in (_seen(one), json.dumps(one, ensure_ascii=False)[1:-1])}
         self._names = [re.compile(f"({re.escape(form)}){GENERATED}") for form in sorted(forms)]
@@ -142,7 +136,7 @@ class Normal:
             for event in body:
                 obj = event.get("object") or {}
                 if obj.get("kind") == "Table":
-                    event = {**event, "object": {**obj, "columnDefinitions": None}}
+                    event = _without_columns(event)
                     obj = obj["rows"][0]["object"] if obj.get("rows") else {}
                 found[_name(obj)] = event
             body = [found[name] for name in sorted(found)]

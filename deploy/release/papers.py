@@ -81,12 +81,10 @@ def notes(version: str, address: str) -> str:
 def main(version: str, root: str, address: str) -> None:
     parts = [*python_parts(Path(root)), *debian_parts(Path(root))]
     (DIST / f"skiff-{version}.cdx.json").write_text(bill_of_materials(version, parts))
-    texts = [
-        HERE / "apimachinery/schema/kubernetes-LICENSE.txt",
-        HERE / "apiserver/dashboard/page/libraries/LICENCES.txt",
-    ]
+    own = "apimachinery/schema/kubernetes-LICENSE.txt", "apiserver/dashboard/page/libraries/LICENCES.txt"
+    texts = [(Path(name).name, HERE / name) for name in own] + [(p.purl, path) for p in parts for path in p.texts]
     with (DIST / f"skiff-{version}-licences.txt").open("w") as file:
-        for title, path in [(path.name, path) for path in texts] + [(p.purl, path) for p in parts for path in p.texts]:
+        for title, path in texts:
             file.write(f"{'=' * 100}\n{title}\n\n{path.read_text(errors='replace')}\n")
     (DIST / "NOTES.md").write_text(notes(version, address))
     files = sorted(path for path in DIST.iterdir() if path.name != "SHA256SUMS")

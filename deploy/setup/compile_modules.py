@@ -82,12 +82,10 @@ def main() -> None:
     command.run()
     suffix = os.environ.get("SETUPTOOLS_EXT_SUFFIX", EXTENSION_SUFFIXES[0])
     files = sorted(str(file.relative_to(made)) for file in made.rglob(f"*{suffix}"))
+    inputs = {*sources, *imported(sources), *([] if FOR_WHEEL else [LIST])}
     manifest = {
         "suffix": suffix,
-        "sources": {
-            source: checksum(source)
-            for source in sorted({*sources, *imported(sources), *([] if FOR_WHEEL else [LIST])})
-        },
+        "sources": {source: checksum(source) for source in sorted(inputs)},
         "modules": {file.removesuffix(suffix).replace("/", "."): f"{made.name}/{file}" for file in files},
     }
     # Written last and in one step, so that an unfinished result is never used.

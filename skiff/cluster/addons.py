@@ -8,8 +8,8 @@ added. Names are upstream's if upstream has such an object.
 import base64
 from pathlib import Path
 from string import Template
-from typing import Any
 
+from apimachinery import Obj
 from kubeclient.agreements.node_folders import STORAGE_CLASS
 from kubeclient.agreements.routes import INGRESS_CONTROLLER
 from kubeclient.agreements.volumes import DEFAULT_CLASS
@@ -31,9 +31,7 @@ MANAGED_BY = "app.kubernetes.io/managed-by"
 LABELS = {"kubernetes.io/cluster-service": "true", MANAGED_BY: "skiff"}
 
 
-def objects(
-    settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server: str
-) -> list[tuple[str, dict[str, Any]]]:
+def objects(settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server: str) -> list[tuple[str, Obj]]:
     """(collection path, object) in the order of creation."""
     ports = {"dns_ip": settings.dns_ip, "dns": settings.ports.dns, "dns_metrics": settings.ports.dns_metrics}
     return [
@@ -49,13 +47,13 @@ def objects(
     ]
 
 
-def scraped(settings: ClusterSettings) -> list[tuple[str, dict[str, Any]]]:
+def scraped(settings: ClusterSettings) -> list[tuple[str, Obj]]:
     """Where Prometheus finds the services' metrics, for `skiff up --metrics=pods`."""
     ports = settings.ports
     return part("scraped", scheduler=ports.scheduler, controllers=ports.controller_manager, proxy=ports.proxy_metrics)
 
 
-def part(name: str, **values: object) -> list[tuple[str, dict[str, Any]]]:
+def part(name: str, **values: object) -> list[tuple[str, Obj]]:
     """The objects of a part of `objects.yaml` with the collection of each."""
     import yaml  # few commands need it
 
@@ -70,7 +68,7 @@ def part(name: str, **values: object) -> list[tuple[str, dict[str, Any]]]:
     return found
 
 
-def cluster_settings(settings: ClusterSettings) -> dict[str, Any]:
+def cluster_settings(settings: ClusterSettings) -> Obj:
     """Settings that a host takes over when it joins."""
     data = {
         "serviceCIDR": settings.service_cidr,
@@ -86,18 +84,14 @@ def cluster_settings(settings: ClusterSettings) -> dict[str, Any]:
     return config_map(CLUSTER_SETTINGS, data)
 
 
-def storage_class(*, default: bool) -> dict[str, Any]:
+def storage_class(*, default: bool) -> Obj:
     """A volume of this class is a folder on the node to which its first pod is scheduled."""
     annotations = {DEFAULT_CLASS: "true"} if default else {}
-    return {
-        "apiVersion": "storage.k8s.io/v1",
-        "kind": "StorageClass",
-        "metadata": {"name": "standard", "labels": LABELS, "annotations": annotations},
-        **STORAGE_CLASS,
-    }
+    metadata = {"name": "standard", "labels": LABELS, "annotations": annotations}
+    return {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": metadata, **STORAGE_CLASS}
 
 
-def ingress_class(present: list[dict[str, Any]]) -> dict[str, Any]:
+def ingress_class(present: list[Obj]) -> Obj:
     """The default, unless one of those that are `present` is."""
     annotations = [one["metadata"].get("annotations") or {} for one in present]
     has_default = any(each.get(DEFAULT_INGRESS_CLASS) == "true" for each in annotations)
@@ -106,19 +100,16 @@ def ingress_class(present: list[dict[str, Any]]) -> dict[str, Any]:
     return {"metadata": metadata, "spec": {"controller": INGRESS_CONTROLLER}}
 
 
-def config_map(name: str, data: dict[str, str], namespace: str = "kube-system") -> dict[str, Any]:
+def config_map(name: str, data: dict[str, str], namespace: str = "kube-system") -> Obj:
     metadata = {"name": name, "namespace": namespace, "labels": LABELS}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
 
 
-def cluster_info(ca_pem: str, server: str) -> dict[str, Any]:
+def cluster_info(ca_pem: str, server: str) -> Obj:
     """A joining node reads this anonymously, and checks it with the CA hash that it was given (kubeadm's format)."""
     import yaml
 
     ca = base64.b64encode(ca_pem.encode()).decode()
-    kubeconfig = {
-        "apiVersion": "v1",
-        "kind": "Config",
-        "clusters": [{"name": "", "cluster": {"server": server, "certificate-authority-data": ca}}],
-    }
+    cluster = {"server": server, "certificate-authority-data": ca}
+    kubeconfig = {"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]}
     return config_map(CLUSTER_INFO, {"kubeconfig": yaml.safe_dump(kubeconfig, sort_keys=False)}, "kube-public")

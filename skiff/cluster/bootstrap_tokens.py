@@ -33,8 +33,7 @@ def parse_ttl(text: str) -> float:
 
 
 def secret_object(token: BootstrapToken) -> dict[str, Any]:
-    identifier, secret = token.identifier, token.secret
-    data = {"token-id": identifier, "token-secret": secret}
+    data = {"token-id": token.identifier, "token-secret": token.secret}
     if token.expires is not None:
         data["expiration"] = timestamps.format(token.expires)
     data |= {f"{USAGE}{usage}": "true" for usage in token.usages}
@@ -42,13 +41,9 @@ def secret_object(token: BootstrapToken) -> dict[str, Any]:
         data["auth-extra-groups"] = ",".join(token.groups)
     if token.description:
         data["description"] = token.description
-    return {
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": {"name": PREFIX + identifier, "namespace": NAMESPACE},
-        "type": SECRET_TYPE,
-        "data": {key: base64.b64encode(value.encode()).decode() for key, value in data.items()},
-    }
+    metadata = {"name": PREFIX + token.identifier, "namespace": NAMESPACE}
+    encoded = {key: base64.b64encode(value.encode()).decode() for key, value in data.items()}
+    return {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": SECRET_TYPE, "data": encoded}
 
 
 def read(secret: dict[str, Any]) -> BootstrapToken | None:

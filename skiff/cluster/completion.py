@@ -54,10 +54,8 @@ async def note_version(wanted: ClusterSettings, layout: Layout) -> None:
 
 async def renew_worker(wanted: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:
     """If the control plane does not answer, the worker starts with its present certificates. Raises SettingsError."""
-    if (
-        worker_certificates.identity_has_ended(layout, clock)
-        and not (layout.kubeconfigs / worker_certificates.BOOTSTRAP).exists()
-    ):
+    bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
+    if worker_certificates.identity_has_ended(layout, clock) and not bootstrap.exists():
         raise SettingsError(f"the certificate of this node has ended while it was off; {worker_certificates.ANEW}")
     if not (layout.kubeconfigs / "kubelet.conf").exists():
         return []

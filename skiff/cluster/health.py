@@ -30,12 +30,10 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
         yield Finding("certificates", False, str(error), "run `skiff up`; if it cannot make a new one, put back a copy")
     # If certificates begin in the future, the clock was set back.
     ahead = max((each.begin for each in ends), default=0.0) - clock.now()
-    yield Finding(
-        "clock",
-        ahead <= MINUTE_SECONDS,
-        "later than all certificates" if ahead <= MINUTE_SECONDS else f"{ahead / 3600:.1f} h before certificates begin",
-        "set the clock (`timedatectl set-ntp true`); if it was wrong when they were made, `skiff certs renew`",
-    )
+    is_right = ahead <= MINUTE_SECONDS
+    said = "later than all certificates" if is_right else f"{ahead / 3600:.1f} h before certificates begin"
+    advice = "set the clock (`timedatectl set-ntp true`); if it was wrong when they were made, `skiff certs renew`"
+    yield Finding("clock", is_right, said, advice)
     for version, address in zip(wanted.versions, wanted.node_ips, strict=False):
         is_kept, is_here = kept_address.is_kept(address), has_address(address)
         said = address if is_here else f"this host no longer has {address}, which the cluster uses"
@@ -57,13 +55,9 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
             seen.add(folder.stat().st_dev)
             usage = shutil.disk_usage(folder)
             share = usage.free / usage.total
-            yield Finding(
-                f"disk of {folder}",
-                share > LEAST_FREE,
-                f"{share:.0%} free, {usage.free / 1024**3:.1f} GiB",
-                "free some: pods are ended when it runs short, and the store takes no writes when it is full",
-                fatal=share < LEAST_FREE / 10,
-            )
+            said = f"{share:.0%} free, {usage.free / 1024**3:.1f} GiB"
+            advice = "free some: pods are ended when it runs short, and the store takes no writes when it is full"
+            yield Finding(f"disk of {folder}", share > LEAST_FREE, said, advice, fatal=share < LEAST_FREE / 10)
     if not launch.supervisor_pid(layout):
         taken = launch.taken_ports(wanted)
         yield Finding("services", not taken, taken or "stopped, and their ports are free", "end that program")

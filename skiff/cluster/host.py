@@ -45,13 +45,13 @@ class Finding:
     fatal: bool = True
 
 
+def _needed(pods: bool) -> list[str]:
+    return [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
+
+
 def need_tools(pods: bool) -> None:
     """Raises SettingsError that names what is missing. Without `pods` the host runs no containers, and needs less."""
-    missing = {
-        tool: package
-        for tool, package in TOOLS.items()
-        if shutil.which(tool) is None and (pods or tool not in CONTAINER_TOOLS)
-    }
+    missing = {tool: TOOLS[tool] for tool in _needed(pods) if shutil.which(tool) is None}
     if pods and not any((folder / "bridge").exists() for folder in CNI_FOLDERS):
         missing["CNI plugins"] = "containernetworking-plugins"
     if missing:
@@ -136,10 +136,9 @@ def program() -> str:
 def inspect_host(pods: bool = True) -> list[Finding]:
     """Without `pods` the host runs no containers."""
     found = [Finding("root", os.geteuid() == 0, f"running as uid {os.geteuid()}", f"run as root: {as_root('up')}")]
-    for tool in TOOLS:
-        if pods or tool not in CONTAINER_TOOLS:
-            path = shutil.which(tool)
-            found.append(Finding(tool, path is not None, path or "not found", f"apt-get install {TOOLS[tool]}"))
+    for tool in _needed(pods):
+        path = shutil.which(tool)
+        found.append(Finding(tool, path is not None, path or "not found", f"apt-get install {TOOLS[tool]}"))
     if pods:
         folder = next((str(f) for f in CNI_FOLDERS if (f / "bridge").exists()), "")
         advice = "apt-get install containernetworking-plugins"
@@ -163,9 +162,8 @@ def inspect_host(pods: bool = True) -> list[Finding]:
     for name, least in wanted.items():
         file = Path("/proc/sys", name.replace(".", "/"))
         value = int(file.read_text()) if file.exists() else None
-        found.append(
-            Finding(name, value is None or value >= least, str(value), f"sysctl -w {name}={least}", fatal=False)
-        )
+        is_enough = value is None or value >= least
+        found.append(Finding(name, is_enough, str(value), f"sysctl -w {name}={least}", fatal=False))
     gigabytes = shutil.disk_usage("/var/lib").free / 1024**3
     advice = "free at least 2 GiB"
     found.append(Finding("disk space at /var/lib", gigabytes > 2, f"{gigabytes:.1f} GiB free", advice, fatal=False))
@@ -182,8 +180,7 @@ def _inspect_options(pods: bool) -> Iterator[Finding]:
         yield Finding("user namespaces", there, said, "they need runc 1.2 and Linux 6.3, or newer", fatal=False)
         there = not apparmor_profile.is_enabled() or apparmor_profile.find_parser() is not None
         said = "fine" if there else "the kernel has it, but containers run without a profile"
-        yield Finding(
-            "AppArmor", there, said, "apt-get install apparmor; then `skiff down` and `skiff up`", fatal=False
-        )
+        advice = "apt-get install apparmor; then `skiff down` and `skiff up`"
+        yield Finding("AppArmor", there, said, advice, fatal=False)
     said = "on" if has_ipv6() else "off: clusters with IPv6 addresses cannot have this host"
     yield Finding("IPv6", has_ipv6(), said, "sysctl -w net.ipv6.conf.all.disable_ipv6=0", fatal=False)

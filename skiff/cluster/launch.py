@@ -9,6 +9,7 @@ import subprocess
 import sys
 from collections.abc import AsyncIterator, Collection, Sequence
 from pathlib import Path
+from subprocess import DEVNULL
 from typing import NoReturn
 
 from component_base.clock import Clock
@@ -73,13 +74,7 @@ def _start_apart(layout: Layout, command: Sequence[str]) -> None:
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     with log.open("ab") as output:
         subprocess.Popen(
-            command,
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=output,
-            start_new_session=True,
-            cwd="/",
-            env=environment,
+            command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, cwd="/", env=environment
         )
 
 

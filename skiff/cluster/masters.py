@@ -14,20 +14,10 @@ from component_base.clock import Clock
 from component_base.rpc import RpcError
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster import (
-    certificates,
-    host,
-    host_files,
-    joining,
-    launch,
-    settings,
-    shared_keys,
-    store_members,
-    versions,
-)
+from skiff.cluster import certificates, host, host_files, joining, launch, shared_keys, store_members, versions
 from skiff.cluster.bootstrap_tokens import SECRETS
 from skiff.cluster.joining import Invitation, discover
-from skiff.cluster.settings import OUTSIDE_STORE, ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.settings import OUTSIDE_STORE, ClusterSettings, Layout, Ports, SettingsError, save
 from skiff.cluster.shared_keys import SharedKeys
 
 
@@ -64,7 +54,7 @@ async def join(
         wanted = await store_members.enrol(wanted, layout, keys.members, clock)
         say(f"a member of the store beside {', '.join(wanted.store_peers)}: it learns first, then votes")
     # Written last: a join that was interrupted before is simply repeated.
-    settings.save(layout.settings, wanted)
+    save(layout.settings, wanted)
     return wanted
 
 

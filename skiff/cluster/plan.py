@@ -208,20 +208,16 @@ def _certificate(files: Path) -> tuple[str, str]:
 
 
 def containerd(layout: Layout) -> Process:
-    return Process(
-        "containerd", ("containerd", "--config", str(layout.containerd_config)), Probe(socket=layout.containerd_socket)
-    )
+    argv = ("containerd", "--config", str(layout.containerd_config))
+    return Process("containerd", argv, Probe(socket=layout.containerd_socket))
 
 
 def cri_shim(settings: ClusterSettings, layout: Layout) -> Process:
     on_docker = settings.container_runtime == "docker"
-    below = (
-        f"--docker=unix://{settings.docker_socket}" if on_docker else f"--containerd=unix://{layout.containerd_socket}"
-    )
     mirrors = ",".join(f"{registry}={url}" for registry, url in sorted(settings.registry_mirrors.items()))
     flags = [
         f"--listen=unix://{layout.cri_socket}",
-        below,
+        f"--docker=unix://{settings.docker_socket}" if on_docker else f"--containerd=unix://{layout.containerd_socket}",
         f"--root={layout.shim}",
         f"--state={layout.run / 'cri-shim'}",
         f"--cni-conf-dir={layout.cni_configuration}",

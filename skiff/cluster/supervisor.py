@@ -15,6 +15,7 @@ import sys
 from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from pathlib import Path
+from subprocess import DEVNULL
 
 import msgspec
 
@@ -148,12 +149,7 @@ class Supervisor:
         environment = {name: value for name, value in os.environ.items() if name != boot.NOTIFY_SOCKET}
         with path.open("ab") as output:
             child = await asyncio.create_subprocess_exec(
-                *process.argv,
-                stdin=asyncio.subprocess.DEVNULL,
-                stdout=output,
-                stderr=output,
-                start_new_session=True,
-                env=environment,
+                *process.argv, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment
             )
 
         async def end() -> str:

@@ -147,9 +147,8 @@ def _rules(table: str, chain: str) -> list[list[str]]:
 
 def _iptables(table: str, *words: str) -> str:
     """The command's output, "" if it fails or is not installed: such a host has no rules to remove."""
+    command = ["iptables", "-w", "-t", table, *words]
     try:
-        return subprocess.run(
-            ["iptables", "-w", "-t", table, *words], check=False, capture_output=True, text=True
-        ).stdout
+        return subprocess.run(command, check=False, capture_output=True, text=True).stdout
     except FileNotFoundError:
         return ""

@@ -65,22 +65,18 @@ def _kustomized(folder: str) -> str:
 def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
     if name == "-":
         yield "standard input", sys.stdin.read()
-        return
-    if name.startswith(("http://", "https://")):
+    elif name.startswith(("http://", "https://")):
         answer = httpx.get(name, follow_redirects=True)
         if answer.status_code != 200:
             raise Failure(f'unable to read URL "{name}", server reported {answer.status_code}')
         yield name, answer.text
-        return
-    path = Path(name)
-    if not path.exists():
+    elif not (path := Path(name)).exists():
         raise Failure(f'the path "{name}" does not exist')
-    if not path.is_dir():
+    elif not path.is_dir():
         yield name, path.read_text()
-        return
-    for file in sorted(path.rglob("*") if recursive else path.iterdir()):
-        if file.is_file() and file.suffix in _SUFFIXES:
-            yield str(file), file.read_text()
+    else:
+        files = sorted(path.rglob("*") if recursive else path.iterdir())
+        yield from ((str(file), file.read_text()) for file in files if file.is_file() and file.suffix in _SUFFIXES)
 
 
 def documents(text: str, source: str) -> list[Any]:

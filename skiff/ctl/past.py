@@ -40,9 +40,8 @@ async def revision_at(session: Session, text: str) -> str:
     known = await marks(session)
     place = bisect_right([time for time, _ in known], wanted) - 1
     if place < 0:
-        raise Failure(
-            f"the store's history begins at {timestamps.format(known[0][0])}: `skiff up --history` keeps more"
-        )
+        begin = timestamps.format(known[0][0])
+        raise Failure(f"the store's history begins at {begin}: `skiff up --history` keeps more")
     return str(known[place][1])
 
 

@@ -103,8 +103,7 @@ def generic(obj: Obj, around: Around) -> list[str]:
 
 def _outline(value: dict[str, Any], indent: str) -> list[str]:
     lines: list[str] = []
-    for key in sorted(value):
-        one = value[key]
+    for key, one in sorted(value.items()):
         title = title_of(key)
         if isinstance(one, dict):
             lines += [f"{indent}{title}:", *_outline(one, indent + "  ")]

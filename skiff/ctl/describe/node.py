@@ -18,11 +18,8 @@ def lines(obj: Obj, around: Around) -> list[str]:
     top = head(obj, namespaced=False)
     found = [top[0], f"Roles:\t{','.join(roles) or NONE}", *top[1:]]
     found.append(f"CreationTimestamp:\t{time(metadata.get('creationTimestamp'))}")
-    taints = [
-        f"{one['key']}{'=' + one['value'] if one.get('value') else ''}:{one['effect']}"
-        for one in spec.get("taints") or ()
-    ]
-    found += column("Taints:", taints)
+    taints = [(one, f"={one['value']}" if one.get("value") else "") for one in spec.get("taints") or ()]
+    found += column("Taints:", [f"{one['key']}{value}:{one['effect']}" for one, value in taints])
     found.append(f"Unschedulable:\t{str(spec.get('unschedulable', False)).lower()}")
     for one in around.leases or ():
         lease = one["spec"]
@@ -32,9 +29,8 @@ def lines(obj: Obj, around: Around) -> list[str]:
     found.append("Addresses:")
     found += [f"  {one['type']}:\t{one['address']}" for one in status.get("addresses") or ()]
     for key in ("capacity", "allocatable"):
-        if status.get(key):
-            found.append(f"{key.capitalize()}:")
-            found += [f"  {name}:\t{status[key][name]}" for name in sorted(status[key])]
+        if amounts := status.get(key):
+            found += [f"{key.capitalize()}:", *(f"  {name}:\t{amounts[name]}" for name in sorted(amounts))]
     info = status.get("nodeInfo") or {}
     found += ["System Info:", *(f"  {title_of(key)}:\t{info.get(key, '')}" for key in _INFO + _VERSIONS)]
     found += fields(spec, {"podCIDR": "PodCIDR", "podCIDRs": "PodCIDRs", "providerID": "ProviderID"})

@@ -65,9 +65,8 @@ def _container(one: Obj, status: Obj | None, indent: str) -> list[str]:
     lines.append(f"{indent}Mounts:{'' if mounts else chr(9) + NONE}")
     for mount in sorted(mounts, key=lambda mount: str(mount["mountPath"])):
         path = f",path={mount['subPath']!r}".replace("'", '"') if mount.get("subPath") else ""
-        lines.append(
-            f"{indent}  {mount['mountPath']} from {mount['name']} ({'ro' if mount.get('readOnly') else 'rw'}{path})"
-        )
+        mode = "ro" if mount.get("readOnly") else "rw"
+        lines.append(f"{indent}  {mount['mountPath']} from {mount['name']} ({mode}{path})")
     return lines
 
 

@@ -30,15 +30,10 @@ class Columns:
 
     def lines(self, rows: Sequence[Sequence[str]]) -> list[str]:
         for row in rows:
+            self._widths += [6] * (len(row) - len(self._widths))
             for place, cell in enumerate(row):
-                if place == len(self._widths):
-                    self._widths.append(6)
                 self._widths[place] = max(self._widths[place], len(cell) + 3)
-        return [
-            "".join(cell.ljust(width) for cell, width in zip(row[:-1], self._widths, strict=False)) + row[-1]
-            for row in rows
-            if row
-        ]
+        return ["".join(map(str.ljust, row[:-1], self._widths)) + row[-1] for row in rows if row]
 
 
 def show(rows: Sequence[Sequence[str]]) -> None:

@@ -35,9 +35,8 @@ def printer(output: str) -> Printer | None:
             return (head + text).encode()
 
         return document
-    kind = {"jsonpath": "jsonpath", "go-template": "template", "template": "template"}.get(
-        name.removesuffix("-as-json").removesuffix("file").rstrip("-")
-    )
+    language = name.removesuffix("-as-json").removesuffix("file").rstrip("-")
+    kind = {"jsonpath": "jsonpath", "go-template": "template", "template": "template"}.get(language)
     if kind is None:
         raise Failure(
             f'unable to match a printer suitable for the output format "{output}", allowed formats are: {FORMATS}'

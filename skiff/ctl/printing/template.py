@@ -27,17 +27,15 @@ class Template:
         bodies = [self._parts]
         for literal, action in _split(text):
             bodies[-1].append(("text", literal, []))
-            if action is None:
-                continue
-            if action.strip() == "end":
+            if action == "end":
                 bodies.pop()
                 if not bodies:
                     raise ValueError("{end} without {range}")
-            elif action.strip().startswith("range"):
+            elif action.startswith("range"):
                 bodies.append([])
-                bodies[-2].append(("range", path_of(action.strip()[5:].strip()), bodies[-1]))
+                bodies[-2].append(("range", path_of(action[5:].strip()), bodies[-1]))
             else:
-                bodies[-1] += [(kind, content, []) for kind, content in _pieces(action.strip())]
+                bodies[-1] += [(kind, content, []) for kind, content in _pieces(action)]
         if len(bodies) > 1:
             raise ValueError("{range} without {end}")
 
@@ -65,12 +63,12 @@ def _found(path: str, document: Any) -> list[Any]:
     return find(path, document)
 
 
-def _split(text: str) -> list[tuple[str, str | None]]:
+def _split(text: str) -> list[tuple[str, str]]:
     """Literal texts, each with the action in braces after it. Braces within quotes belong to the action."""
     parts = _ACTION.split(text)
     if "{" in parts[-1]:
         raise ValueError(f"unclosed action in template {text!r}")
-    return list(zip_longest(parts[::2], parts[1::2]))
+    return list(zip_longest(parts[::2], map(str.strip, parts[1::2]), fillvalue=""))
 
 
 def _pieces(action: str) -> list[tuple[str, str]]:

@@ -177,7 +177,7 @@ def test_a_refusal_for_two_reasons_is_not_covered_by_one_of_them() -> None:
 def test_a_seed_makes_the_same_requests_and_a_case_can_be_repeated_alone() -> None:
     first, again = ([(name, str(case.steps)) for name, case in islice(cases(7, ""), 22)] for _ in range(2))
     assert first == again
-    assert {name.partition(":")[0] for name, _ in first} == {name for name, (_, share) in SUBJECTS.items() if share}
+    assert {name.partition(":")[0] for name, _ in first} == {name for name, share in SUBJECTS.items() if share}
     name, steps = first[15]
     assert [(one, str(case.steps)) for one, case in cases(7, name)] == [(name, steps)]
 

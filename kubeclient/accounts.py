@@ -46,11 +46,8 @@ class AccountToken:
             return self._token
 
     async def _ask(self) -> Obj:
-        body = {
-            "apiVersion": "authentication.k8s.io/v1",
-            "kind": "TokenRequest",
-            "spec": {"expirationSeconds": TOKEN_SECONDS},
-        }
+        spec = {"expirationSeconds": TOKEN_SECONDS}
+        body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
         with tolerate("NotFound"):
             return await self._client.create(f"{_ACCOUNTS}/{self._name}/token", body)
         metadata = {"name": self._name, "namespace": NAMESPACE}

@@ -57,13 +57,9 @@ def ask(plugin: Obj, cluster: Obj) -> Obj:
     environment = {**os.environ, **{one["name"]: str(one["value"]) for one in plugin.get("env") or ()}}
     environment["KUBERNETES_EXEC_INFO"] = json.dumps(request)
     try:
-        ended = subprocess.run(
-            [command, *map(str, plugin.get("args") or ())],
-            env=environment,
-            stdin=None if talks else subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            check=True,
-        )
+        argv = [command, *map(str, plugin.get("args") or ())]
+        stdin = None if talks else subprocess.DEVNULL
+        ended = subprocess.run(argv, env=environment, stdin=stdin, stdout=subprocess.PIPE, check=True)
         answer = msgspec.json.decode(ended.stdout, type=ExecCredential)
     except OSError as error:
         hint = f"\n{plugin['installHint'].strip()}" if plugin.get("installHint") else ""

@@ -111,15 +111,12 @@ class ControlPlane:
                 await client.patch(patch.path, patch.body)
             self.kept = await keeping.gathered(f"http://{STORE}:2379", self.clock)
         folder = self.folder
-        flags = [
-            f"--root-ca-file={folder / 'ca.crt'}",
-            f"--service-account-private-key-file={folder / 'sa.key'}",
-            f"--cluster-signing-cert-file={folder / 'ca.crt'}",
-            f"--cluster-signing-key-file={folder / 'ca.key'}",
-        ]
-        self.start_controllers(flags)
+        ca = folder / "ca.crt"
+        accounts = f"--root-ca-file={ca}", f"--service-account-private-key-file={folder / 'sa.key'}"
+        signing = f"--cluster-signing-cert-file={ca}", f"--cluster-signing-key-file={folder / 'ca.key'}"
+        self.start_controllers([*accounts, *signing])
         await self.start_scheduler()
-        files = folder / "server.crt", folder / "server.key", [folder / "ca.crt"]
+        files = folder / "server.crt", folder / "server.key", [ca]
         self.door = Door(app, lambda: machine.space.revision)
         self._server = PreparedServer(self.door, ADDRESS, 0, *files, clock=self.clock, any_certificate=True)
         self._server.prepare()

@@ -170,6 +170,5 @@ class Desk(Objects):
             where = "/".join(filter(None, (about.get("namespace"), about.get("name"))))
             lines.append(f"  {one.get('type')} {one.get('reason')} {about.get('kind')} {where}: {one.get('message')}")
         chaos = [f"Repeat the chaos with cluster.chaos(seed={seed})" for seed in self._chaos]
-        return "\n".join(
-            [*chaos, "Events:", *(lines or ["  none"]), "Warnings of the services:", *(self._log.lines or ["  none"])]
-        )
+        warnings = self._log.lines or ["  none"]
+        return "\n".join([*chaos, "Events:", *(lines or ["  none"]), "Warnings of the services:", *warnings])

@@ -3,9 +3,10 @@
 import ipaddress
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from contextlib import suppress
+from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -13,7 +14,6 @@ from apimachinery.quantity import Quantity
 from apimachinery.selectors import Selector
 from kubeclient.views import Condition, Meta
 
-Value = TypeVar("Value")
 #: A pod's annotation with one of FATES. Without it, pods of Jobs complete, and all others run.
 FATE = "testing.skiff.dev/fate"
 #: An annotation: how many seconds containers run, by the cluster's clock, before they end.
@@ -26,6 +26,9 @@ EXIT_CODE = "testing.skiff.dev/exit-code"
 LOGS = "testing.skiff.dev/logs"
 #: Annotations: quantities that all containers of the pod use together, for `kubectl top` and autoscalers.
 CPU, MEMORY = "testing.skiff.dev/cpu", "testing.skiff.dev/memory"
+#: Each of these annotations sets the field of Script that has its name, unless its value cannot be read.
+_PARSERS: dict[str, Callable[[str], object]] = {AFTER: float, READY_AFTER: float, END_AFTER: float, EXIT_CODE: int}
+_PARSERS |= {FATE: str, LOGS: str, CPU: Quantity.parse, MEMORY: Quantity.parse}
 NOTHING = Quantity(0)
 #: These end the whole pod, whatever its restartPolicy says.
 FINAL = ("Completed", "Failed", "Evicted")
@@ -122,27 +125,12 @@ def script(pod: Pod, rules: Sequence[ScriptRule] = (), known: Mapping[str, Any] 
             commands = {**rule.said.get("commands", {}), **said.get("commands", {}), **rule.said.get("commands", {})}
             ports = {**said.get("ports", {}), **rule.said.get("ports", {})}
             said |= {**rule.said, "commands": commands, "ports": ports}
-    found = Script(**said)
-    notes = pod.metadata.annotations
-    return replace(
-        found,
-        fate=notes.get(FATE, found.fate),
-        after=_read(float, notes.get(AFTER, ""), found.after),
-        ready_after=_read(float, notes.get(READY_AFTER, ""), found.ready_after),
-        end_after=_read(float, notes.get(END_AFTER, ""), found.end_after),
-        exit_code=_read(int, notes.get(EXIT_CODE, ""), found.exit_code),
-        logs=notes.get(LOGS, found.logs),
-        cpu=_read(Quantity.parse, notes.get(CPU, ""), found.cpu),
-        memory=_read(Quantity.parse, notes.get(MEMORY, ""), found.memory),
-    )
+    for annotation, text in pod.metadata.annotations.items():
+        if parse := _PARSERS.get(annotation):
+            with suppress(ValueError):
+                said[annotation.partition("/")[2].replace("-", "_")] = parse(text)
+    return Script(**said)
 
 
 def address(network: str, number: int) -> str:
     return str(ipaddress.IPv4Address(network) + number)
-
-
-def _read(parse: Callable[[str], Value], text: str, default: Value) -> Value:
-    try:
-        return parse(text)
-    except ValueError:
-        return default

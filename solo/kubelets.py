@@ -88,14 +88,9 @@ class Kubelets:
             since = self._clock.now() - int(query["sinceSeconds"][0])
         elif "sinceTime" in query:
             since = timestamps.parse(query["sinceTime"][0])
-        chosen = LineFilter(
-            LogOptions(
-                since=since,
-                timestamps="timestamps" in query,
-                limit=int(query["limitBytes"][0]) if "limitBytes" in query else None,
-                stream=query.get("stream", ["All"])[0],
-            )
-        )
+        limit = int(query["limitBytes"][0]) if "limitBytes" in query else None
+        stream = query.get("stream", ["All"])[0]
+        chosen = LineFilter(LogOptions(since=since, timestamps="timestamps" in query, limit=limit, stream=stream))
         return b"".join(chosen.convert(f"{pod.status.startTime} stdout F {line}".encode()) for line in lines)
 
     # Commands

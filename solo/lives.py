@@ -159,9 +159,8 @@ class Life:
         found: Obj = {"phase": self.phase, "conditions": self._conditions(now), "startTime": self.seen_at}
         found |= self.verdict
         found |= {"podIP": self.ip, "podIPs": [{"ip": self.ip}]}
-        found["containerStatuses"] = [
-            self._container(one) for one in sorted(self.pod.spec.containers, key=attrgetter("name"))
-        ]
+        containers = sorted(self.pod.spec.containers, key=attrgetter("name"))
+        found["containerStatuses"] = [self._container(one) for one in containers]
         if self.pod.spec.initContainers:
             times = {"startedAt": self.seen_at, "finishedAt": self.seen_at}
             state = {"terminated": {"exitCode": 0, "reason": "Completed", **times}}

@@ -284,11 +284,8 @@ def conditions(at: str) -> list[Obj]:
     """Those of a healthy node."""
     pressures = {"MemoryPressure": "SufficientMemory", "DiskPressure": "NoDiskPressure", "PIDPressure": "SufficientPID"}
     said = [("Ready", "True", "Ready"), *((kind, "False", f"Has{reason}") for kind, reason in pressures.items())]
-    return [
-        {"type": kind, "status": status, "reason": f"Kubelet{reason}", "message": "played by skiff"}
-        | {"lastHeartbeatTime": at, "lastTransitionTime": at}
-        for kind, status, reason in said
-    ]
+    common = {"message": "played by skiff", "lastHeartbeatTime": at, "lastTransitionTime": at}
+    return [{"type": kind, "status": status, "reason": f"Kubelet{reason}", **common} for kind, status, reason in said]
 
 
 def new_lease(name: str, now: float) -> Obj:

@@ -42,9 +42,8 @@ def make(rng: random.Random, number: int) -> Case:
     steps = []
     for _ in range(3):
         body = bodies.changed(rng, info, bodies.good(rng, info, name), rng.choice((1, 1, 2, 4)))
-        steps.append(
-            ComparedRequest("POST", f"{many}?dryRun=All&fieldValidation={rng.choice(('Warn', 'Strict'))}", body)
-        )
+        strictness = rng.choice(("Warn", "Strict"))
+        steps.append(ComparedRequest("POST", f"{many}?dryRun=All&fieldValidation={strictness}", body))
     obj = bodies.good(rng, info, name)
     steps.append(ComparedRequest("POST", many, obj, keep="made"))
     if rng.random() < 0.2:

@@ -26,8 +26,7 @@ def make(rng: random.Random, number: int) -> Case:
     name = bodies.named(info, number)
     path, obj = info.path(NAMESPACE, name), bodies.good(rng, info, name)
     steps = [ComparedRequest("POST", info.path(NAMESPACE), obj, keep="made")]
-    for kind in (*TYPES, *TYPES[:-1], APPLY, rng.choice(TYPES)):
-        steps.append(patch(rng, info, obj, path, kind))
+    steps += [patch(rng, info, obj, path, kind) for kind in (*TYPES, *TYPES[:-1], APPLY, rng.choice(TYPES))]
     steps.append(ComparedRequest("GET", path))
     return Case(info.kind, [*steps, *removal(path)])
 
@@ -38,9 +37,8 @@ def patch(rng: random.Random, info: ResourceInfo, obj: dict[str, Any], path: str
     query = options(rng, info, 0.1, status)
     if media == JSON_PATCH:
         changed = bodies.changed(rng, info, obj)
-        return ComparedRequest(
-            "PATCH", path + query, [_operation(rng, changed) for _ in range(rng.randint(1, 3))], media
-        )
+        operations = [_operation(rng, changed) for _ in range(rng.randint(1, 3))]
+        return ComparedRequest("PATCH", path + query, operations, media)
     if media in (APPLY, APPLY_CBOR):
         applied = _without(rng, bodies.changed(rng, info, obj) if rng.random() < 0.6 else obj)
         query += ("&" if query else "?") + f"fieldManager={rng.choice('abc')}"

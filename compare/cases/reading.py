@@ -8,6 +8,7 @@ from compare.bodies import KINDS, NAMESPACE, STEERING
 from compare.cases import Case
 from compare.cases.objects import ACCEPTS
 from compare.exchange import ComparedRequest
+from kubeclient.rest import MERGE
 
 _MORE_LABELS = (
     "", "app=web", "app!=web", "n in (0,1)", "n notin (0)", "n", "!n", "n>0", "n<1", "n=0,app=web", "none", "a=b=c",
@@ -54,28 +55,22 @@ def make(rng: random.Random, number: int) -> Case:
             query["fieldSelector"] = rng.choice(_FIELDS).replace("@", names[0])
         if rng.random() < 0.5:
             query |= rng.choice(_READS)
-        steps.append(ComparedRequest("GET", f"{path}?{_encoded(query)}", accept=rng.choice(_TYPES), keep="page"))
+        steps.append(ComparedRequest("GET", _url(path, query), accept=rng.choice(_TYPES), keep="page"))
         if "limit" in query:
             again = {"labelSelector": selector, "limit": "1", "continue": "@page.continue@"}
-            steps.append(ComparedRequest("GET", f"{path}?{_encoded(again)}", keep="page"))
+            steps.append(ComparedRequest("GET", _url(path, again), keep="page"))
     change = {"metadata": {"labels": {"app": rng.choice(("web", "db", None))}}}
     dry = "?dryRun=All" if info.group in STEERING else ""
-    steps.append(
-        ComparedRequest("PATCH", f"{info.path(NAMESPACE, names[0])}{dry}", change, "application/merge-patch+json")
-    )
+    steps.append(ComparedRequest("PATCH", f"{info.path(NAMESPACE, names[0])}{dry}", change, MERGE))
     gone = {"gracePeriodSeconds": 0, "propagationPolicy": "Background"}
     steps += [ComparedRequest("DELETE", info.path(NAMESPACE, name), gone) for name in names]
     watch = {"watch": "1", "resourceVersion": "@first.resourceVersion@", "timeoutSeconds": "2"}
     stepwise = bodies.is_stepwise(info)
     watch |= rng.choice(_WATCHES)
     watch["labelSelector"] = label if rng.random() < 0.6 else f"{label},app=web"
-    steps.append(
-        ComparedRequest(
-            "GET", f"{path}?{_encoded(watch)}", accept=rng.choice(ACCEPTS), until=names[-1], stepwise=stepwise
-        )
-    )
-    return Case(info.kind, steps)
+    last = ComparedRequest("GET", _url(path, watch), accept=rng.choice(ACCEPTS), until=names[-1], stepwise=stepwise)
+    return Case(info.kind, [*steps, last])
 
 
-def _encoded(query: dict[str, str]) -> str:
-    return urlencode(query, safe="@")
+def _url(path: str, query: dict[str, str]) -> str:
+    return f"{path}?{urlencode(query, safe='@')}"

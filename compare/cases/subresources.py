@@ -5,8 +5,8 @@ Most requests are dry runs, so that the object is there for the next one.
 
 import random
 from dataclasses import replace
-from typing import Any
 
+from apimachinery import Obj
 from apimachinery.resources import ResourceInfo, SubresourceInfo
 from compare import bodies
 from compare.bodies import NAMESPACE, SERVED
@@ -26,7 +26,7 @@ _ASKED = tuple(
     if one.name != "status" and _VERBS.intersection(one.verbs) and not {"delete", "connect"}.intersection(one.verbs)
     if one.name not in ("attach", "exec", "portforward", "proxy")
 )
-_GOOD: dict[str, dict[str, Any]] = {
+_GOOD: dict[str, Obj] = {
     "Eviction": {"deleteOptions": {"gracePeriodSeconds": 5, "propagationPolicy": "Background"}},
     "TokenRequest": {"spec": {"audiences": ["a"], "expirationSeconds": 3600, "boundObjectRef": None}},
     "Scale": {"spec": {"replicas": 2}},
@@ -56,22 +56,20 @@ def _kind(one: SubresourceInfo) -> ResourceInfo:
     return ResourceInfo(one.group, one.version, one.kind, plural=f"{one.kind.lower()}s")
 
 
-def _body(one: SubresourceInfo, name: str) -> dict[str, Any]:
+def _body(one: SubresourceInfo, name: str) -> Obj:
     kind = _kind(one)
     return {"apiVersion": kind.api_version, "kind": one.kind, "metadata": {"name": name}, **_GOOD.get(one.kind, {})}
 
 
 def _creations(rng: random.Random, one: SubresourceInfo, path: str, name: str) -> list[ComparedRequest]:
-    body, at = _body(one, name), f"{path}/{one.name}"
-    steps = [
-        ComparedRequest("POST", f"{at}?dryRun=All", bodies.changed(rng, _kind(one), body, times)) for times in _TIMES
-    ]
+    kind, body, at = _kind(one), _body(one, name), f"{path}/{one.name}"
+    steps = [ComparedRequest("POST", f"{at}?dryRun=All", bodies.changed(rng, kind, body, times)) for times in _TIMES]
     steps += [ComparedRequest("POST", f"{path}-none/{one.name}", {**body, "metadata": {"name": f"{name}-none"}})]
-    return [*steps, *(ComparedRequest("POST", at, bodies.changed(rng, _kind(one), body, times)) for times in (1, 0, 0))]
+    return [*steps, *(ComparedRequest("POST", at, bodies.changed(rng, kind, body, times)) for times in (1, 0, 0))]
 
 
 def _changes(
-    rng: random.Random, info: ResourceInfo, one: SubresourceInfo, path: str, obj: dict[str, Any]
+    rng: random.Random, info: ResourceInfo, one: SubresourceInfo, path: str, obj: Obj
 ) -> list[ComparedRequest]:
     whole = one.kind == info.kind
     kind, body = (replace(info, subresources=()), obj) if whole else (_kind(one), _body(one, obj["metadata"]["name"]))

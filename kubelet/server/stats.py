@@ -92,12 +92,8 @@ class Stats:
         def rate(name: str, cpu_seconds: float) -> float:
             return max(0.0, (cpu_seconds - before[name]) / elapsed) if name in before and elapsed > 0 else 0.0
 
-        starts = {
-            seen.id: seen.started_at
-            for worker in agent.fleet.workers.values()
-            for seen in worker.seen.containers
-            if seen.state is State.RUNNING
-        }
+        observed = (seen for worker in agent.fleet.workers.values() for seen in worker.seen.containers)
+        starts = {seen.id: seen.started_at for seen in observed if seen.state is State.RUNNING}
         found = [one for one in await agent.runtime.container_stats() if one.attributes.id in starts]
         node_cpu = await asyncio.to_thread(agent.cgroups.cpu_seconds, "/") or 0.0
         memory, disk = memory_use(), await asyncio.to_thread(read_disk, agent.settings.root)

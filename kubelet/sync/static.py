@@ -52,12 +52,8 @@ def static_pod(text: str, file: str, node: str, now: float) -> Obj:
     meta = body["metadata"]
     meta |= {"name": f"{meta['name']}-{node}", "namespace": meta.get("namespace") or "default", "uid": uid}
     meta["creationTimestamp"] = timestamps.format(now)
-    meta["annotations"] = {
-        **(meta.get("annotations") or {}),
-        HASH_ANNOTATION: uid,
-        SOURCE_ANNOTATION: "file",
-        SEEN_ANNOTATION: timestamps.format(now),
-    }
+    marks = {HASH_ANNOTATION: uid, SOURCE_ANNOTATION: "file", SEEN_ANNOTATION: timestamps.format(now)}
+    meta["annotations"] = {**(meta.get("annotations") or {}), **marks}
     spec = body.setdefault("spec", {})
     spec["nodeName"] = node
     spec.setdefault("tolerations", []).append({"operator": "Exists", "effect": "NoExecute"})
@@ -73,12 +69,8 @@ def mirror_of(pod: Obj, node: str, node_uid: str) -> Obj:
     annotations = {**meta["annotations"], MIRROR_ANNOTATION: meta["annotations"][HASH_ANNOTATION]}
     owner = {"apiVersion": "v1", "kind": "Node", "name": node, "uid": node_uid, "controller": True}
     kept = {key: meta[key] for key in ("name", "namespace", "labels") if meta.get(key)}
-    return {
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {**kept, "annotations": annotations, "ownerReferences": [owner]},
-        "spec": pod["spec"],
-    }
+    metadata = {**kept, "annotations": annotations, "ownerReferences": [owner]}
+    return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": pod["spec"]}
 
 
 class StaticPods:

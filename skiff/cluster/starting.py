@@ -10,20 +10,11 @@ from component_base.clock import Clock
 from component_base.hosts import has_address
 from component_base.pki import write_private
 from component_base.processes import end_foreign
-from skiff.cluster import (
-    certificates,
-    completion,
-    host_files,
-    kept_address,
-    launch,
-    plan,
-    settings,
-    status,
-    store_members,
-    worker_certificates,
-)
+from skiff.cluster import certificates, completion, host_files, kept_address, launch, settings, status, store_members
 from skiff.cluster.completion import Say
+from skiff.cluster.plan import processes
 from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.worker_certificates import BOOTSTRAP, serves_verified
 
 START_SECONDS = 120.0
 SERVING_SECONDS = 30.0
@@ -44,7 +35,7 @@ async def bring_up(wanted: ClusterSettings, layout: Layout, clock: Clock, say: S
             written.append("kubelet.conf")
         launch.restart_readers(layout, written)
         layout.renewal.unlink(missing_ok=True)
-        if changed := launch.changed(layout, plan.processes(wanted, layout)):
+        if changed := launch.changed(layout, processes(wanted, layout)):
             say(f"new flags for {', '.join(changed)}")
         for process in (stale := launch.stale(layout)):
             if status.is_running(process.pid, process.argv):
@@ -109,10 +100,10 @@ async def _complete_worker(wanted: ClusterSettings, layout: Layout, clock: Clock
     await completion.load_own_images(wanted, layout, ready, say)
     if wait:
         await completion.wait_for_node(wanted, layout, clock, say)
-        if not await worker_certificates.serves_verified(wanted, layout, clock, SERVING_SECONDS):
+        if not await serves_verified(wanted, layout, clock, SERVING_SECONDS):
             say("the kubelet waits for its serving certificate: kubectl logs and exec come later")
     # The node has its own certificate now.
-    (layout.kubeconfigs / worker_certificates.BOOTSTRAP).unlink(missing_ok=True)
+    (layout.kubeconfigs / BOOTSTRAP).unlink(missing_ok=True)
 
 
 async def _complete_master(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:

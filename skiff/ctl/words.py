@@ -30,12 +30,8 @@ class CommandEntry:
 
 def normal(arguments: Sequence[str], options: Sequence[click.Parameter]) -> list[str]:
     """Rewrites arguments to click's form; leaves everything after `--` unchanged."""
-    flags = {
-        name: option
-        for option in options
-        if isinstance(option, click.Option) and option.is_flag
-        for name in option.opts
-    }
+    switches = [option for option in options if isinstance(option, click.Option) and option.is_flag]
+    flags = {name: option for option in switches for name in option.opts}
     with_value = {name for option in options if not getattr(option, "is_flag", True) for name in option.opts}
     given: list[str] = []
     for place, word in enumerate(arguments):

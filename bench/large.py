@@ -2,7 +2,7 @@
 
 A whole control plane with played nodes. Each renews its Lease every 10 s, watches its own pods, and reports them as
 running, with its own certificate and connections and a kubelet's rights. Some pods are there all the time. Others come
-and go, Services select them, and 30 clients read and write. For each number of nodes the plane starts anew. A table
+and go, Services select a tenth of them, and 30 clients read and write. Each number of nodes gets a new plane. A table
 says how long requests took, how long a pod until it was bound and until a watcher saw it running, and what each service
 used. The load grows with the nodes, and is made on the same machine.
 

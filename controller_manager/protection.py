@@ -33,8 +33,8 @@ class ClaimProtectionController(Controller):
         self._pods.add_index("claim", claims_of)
         #: Claims that are used by a pod which the watch has not shown yet.
         self._used: set[str] = set()
-        #: Deleted claims that had no user in the list for another one, as they were then.
-        self._unused: dict[str, Claim] = {}
+        #: Deleted claims that the list for another one has served, as they were then.
+        self._served: dict[str, Claim] = {}
         self._claims.add_index("leaving", lambda one: [one.metadata.namespace] if _is_leaving(one) else [])
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -46,20 +46,18 @@ class ClaimProtectionController(Controller):
 
         One list of pods serves all claims of the namespace that were deleted before it.
         """
+        claim = self._claims.get(key)
+        is_unused = self._served.pop(key, None) is claim and key not in self._used  # another list may have shown a user
         self._used.discard(key)
-        claim, unused = self._claims.get(key), self._unused.pop(key, None)
-        if claim is None or claim is unused or not _is_leaving(claim) or self._is_held(claim):
+        if claim is None or is_unused or not _is_leaving(claim) or self._is_held(claim):
             return
         leaving = self._claims.indexed("leaving", claim.metadata.namespace)
         free = {one.metadata.key: one for one in leaving if not self._is_held(one)}
         answer = await self._client.get_bytes(f"/api/v1/namespaces/{claim.metadata.namespace}/pods")
         for pod in msgspec.json.decode(answer, type=Listed[Pod]).items:
-            for name in claims_of(pod):
-                if name in free and _holds(pod, free[name]):
-                    del free[name]
-        if free.pop(key, None) is None:
-            self._used.add(key)
-        self._unused |= {name: one for name, one in free.items() if self._claims.get(name) is one}
+            held = [name for name in claims_of(pod) if name in free and _holds(pod, free[name])]
+            self._used.update(filter(self._claims.get, held))
+        self._served |= {name: one for name, one in free.items() if name != key and self._claims.get(name) is one}
 
     def _is_held(self, claim: Claim) -> bool:
         return any(_holds(pod, claim) for pod in self._pods.indexed("claim", claim.metadata.key))

@@ -105,7 +105,8 @@ class ResourceQuotaController(Syncer):
             self._counted.pop(key, None)
             return None
         then, spec, known = self._counted.get(key, (0.0, None, {}))
-        if len(known) >= MANY and not only_adds and then <= now < (rested := then + len(known) * REST_SECONDS):
+        may_rest = len(known) >= MANY and not only_adds and found.status.hard == found.spec.hard
+        if may_rest and then <= now < (rested := then + len(known) * REST_SECONDS):
             return rested - now
         namespace, path = found.metadata.namespace, found.metadata.path(self._quotas.path)
         stored = await self._client.get(path)

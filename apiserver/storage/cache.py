@@ -188,6 +188,8 @@ class ResourceCache:
         self._window_bytes = 0
         #: All changes after this revision are still kept.
         self.floor = 0
+        #: The changes before this revision may lack some that could not be read.
+        self.readable_since = 0
         #: Nothing has changed here after this revision.
         self.revision = 0
         self.loaded = False
@@ -297,7 +299,7 @@ class ResourceCache:
         if self.unreadable or self._found_unreadable:
             self.unreadable.pop(key, None)
             self.unreadable |= self._found_unreadable
-            self._found_unreadable = {}
+            self._found_unreadable, self.readable_since = {}, revision
         if key in self.unreadable:
             for reset in list(self.resets):
                 reset()

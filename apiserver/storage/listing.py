@@ -16,6 +16,8 @@ from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import EtcdClient, prefix_end
 
 EXACT, NOT_OLDER_THAN = "Exact", "NotOlderThan"
+#: Each page goes through the changes since its revision: so many hold up other requests for some milliseconds.
+MOST_UNDONE = 20_000
 _COMPACTED = "The resourceVersion for the provided list is too old."
 _EXPIRED = (
     "The provided continue parameter is too old to display a consistent list result. You can start a new list without "
@@ -121,13 +123,13 @@ class Lister:
         must not depend on what this server still remembers.
         """
         await self._feed.reached(revision, cache)
-        if cache.floor <= revision:
+        if is_recent := max(cache.floor, cache.readable_since, cache.revision - MOST_UNDONE) <= revision:
             try:
                 with self._feed.times.of("get", cache.prefix):
                     await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
             except RpcError as error:
                 raise _past(error, query, revision, self._feed.revision) from None
-        if (later := cache.since(revision)) is not None:  # only now: it may have changed while we asked the store
+        if is_recent and (later := cache.since(revision)) is not None:  # it may have changed while we asked the store
             return page(cache, query, after, revision, later)
         return await self._stored(cache, query, after, revision)
 

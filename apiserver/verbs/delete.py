@@ -90,7 +90,7 @@ async def delete_collection(core: Core, exchange: Exchange, info: ResourceInfo) 
         raise errors.invalid("meta.k8s.io", "DeleteOptions", "", [invalid(Path(deletion.UNREAD), True, detail)])
     page = await read_page(core, exchange, info)
     advise(exchange, info, options)
-    left, failures = iter(page.entries), []
+    left, failures = iter(page.entries), list[Exception]()
 
     async def remove() -> None:  # a task for each of 100,000 Events would hold up all other requests
         for entry in left:

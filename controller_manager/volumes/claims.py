@@ -83,6 +83,9 @@ class PersistentVolumeBinder(Controller):
             return NOTHING
         return self._take_named(claim) if claim.spec.volumeName else self._find(claim)
 
+    def failed(self, key: str, error: Exception) -> None:
+        self._chosen.pop(key, None)
+
     def _keep(self, claim: volumes.Claim) -> Plan:
         if not claim.spec.volumeName:
             message = "Bound claim has lost reference to PersistentVolume. Data on the volume is lost!"

@@ -89,6 +89,8 @@ def test_claims_that_come_together_try_for_different_volumes_while_there_are_som
     for name in "abc":
         caches.put(CLAIMS, {"metadata": {"name": name, "namespace": "x"}})
     assert [patches(binder.reconcile(f"x/{name}", NOW))[0].path[-1] for name in "abc"] == ["1", "2", "1"]
+    binder.failed("x/b", ValueError())
+    assert patches(binder.reconcile("x/c", NOW))[0].path[-1] == "2"
     keys.clear()
     caches.put(VOLUMES, {"metadata": {"name": "1"}, "spec": {"claimRef": {"namespace": "x", "name": "a"}}})
     assert keys == ["x/a", "1"]

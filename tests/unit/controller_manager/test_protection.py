@@ -182,3 +182,15 @@ async def test_one_list_of_pods_serves_the_claims_that_were_deleted_before_it() 
     assert not await goes("data")
     caches.put(CLAIMS, {"metadata": {"name": "later", "namespace": "x", **HELD, **GOING}})
     assert (await goes("later"), len(caches.api.log)) == (True, 3)
+
+
+async def test_a_user_in_a_later_list_outweighs_an_earlier_list_without_one() -> None:
+    caches = Caches()
+    controller = ClaimProtectionController(caches.informers, caches.api.client())
+    for name in ("a", "data"):
+        caches.put(CLAIMS, {"metadata": {"name": name, "namespace": "x", **HELD, **GOING}})
+    await controller.prepare("x/a")
+    caches.api.put("/api/v1/namespaces/x/pods/user", user())
+    await controller.prepare("x/a")
+    await controller.prepare("x/data")
+    assert controller.reconcile("x/data", NOW).is_empty

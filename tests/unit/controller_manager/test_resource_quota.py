@@ -341,8 +341,9 @@ async def test_of_many_pods_only_the_changed_are_judged_again(monkeypatch: pytes
 
     assert await used(0) == {"cpu": str(MANY + 1)}
     api.put("/api/v1/namespaces/x/pods/p0", pod("p0", phase="Failed"))
+    caches.put("/api/v1/resourcequotas", api.objects[path])
     assert await controller.sync("x/q", NOW) == pytest.approx(0.1, abs=0.01), "it rests"
     assert (await used(1), judge.call_count) == ({"cpu": str(MANY)}, 2)
     assert await used(31) == {"cpu": str(MANY - 1)}
-    api.put(path, {**found, "spec": {"hard": {"pods": "900"}}})
-    assert await used(32) == {"pods": str(MANY - 1)}
+    caches.put("/api/v1/resourcequotas", api.put(path, {**found, "spec": {"hard": {"pods": "900"}}}))
+    assert await used(31) == {"pods": str(MANY - 1)}, "new limits end the rest"

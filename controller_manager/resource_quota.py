@@ -57,7 +57,7 @@ class ResourceQuotaController(Syncer):
         self._followed = WeakSet[Informer[Any]]()
         #: The uids of pods whose containers have changed. Each later change may tell that they use less now.
         self._changed: set[str] = set()
-        #: By quota, of its last count: the time, its spec and the objects. To judge one takes ten times its reading.
+        #: By quota, of its last count: the time, its spec and the objects. Only changed ones are judged again.
         self._counted: dict[str, tuple[float, Obj | None, Usages]] = {}
         self._enqueue: Callable[[str], None] = lambda key: None
 

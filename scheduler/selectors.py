@@ -45,7 +45,7 @@ def term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
 def column_mask(expression: Requirement, table: NodeTable) -> Mask:
     column = table.label(expression.key)
     match expression.operator:
-        case "In" if len(expression.values) == 1:  # ten times as fast, and asked for each node's storage
+        case "In" if len(expression.values) == 1:  # faster than `isin`, and asked for each node's storage
             return column == table.values.find(expression.values[0])
         case "In":
             return np.isin(column, [table.values.find(v) for v in expression.values])

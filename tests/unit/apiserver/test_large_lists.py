@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from apiserver.encryption.store import UNREADABLE
 from apiserver.storage.cache import ResourceCache
 from apiserver.storage.encoding import Indexer
 from apiserver.storage.feed import Feed
@@ -16,7 +17,7 @@ from kinds.resources import require
 from tests.manual_clock import ManualClock
 from tests.steps import lines_run
 from tests.unit.apiserver.test_flow_control import exchange_of
-from tests.unit.apiserver.test_storage import value
+from tests.unit.apiserver.test_storage import BusyStore, value
 
 
 def filled(**counts: int) -> ResourceCache:
@@ -81,3 +82,13 @@ def test_running_pods_are_found_by_their_label() -> None:
     pods = require("v1", "pods")
     asked = exchange_of("/api/v1/pods", b"labelSelector=app%3Dweb&fieldSelector=status.phase%3DRunning")
     assert selection(asked, pods, Indexer(pods.strategy.selectable)).hint == ("label", "app", "web")
+
+
+async def test_the_store_is_asked_for_a_past_in_which_an_object_was_unreadable() -> None:
+    cache = ResourceCache("/registry/configmaps/", Indexer())
+    store: Any = BusyStore(cache)
+    cache.load([("a/y", UNREADABLE + b"no key", 2, 0)], 9, 0.0)
+    cache.apply("a/y", value("y"), 11, 0, 0.0)
+    feed = Feed(store, ManualClock())
+    feed.revision = 11
+    assert (await Lister(store, feed).list(cache, ListQuery("a", revision=10, match=EXACT))).entries

@@ -170,16 +170,6 @@ async def test_a_past_revision_has_what_was_deleted_before_the_cache_was_filled(
     assert [entry.name for entry in found.entries] == ["x", "y"]
 
 
-async def test_the_store_is_asked_for_a_past_in_which_an_object_was_unreadable() -> None:
-    cache = ResourceCache("/registry/configmaps/", Indexer())
-    store: Any = BusyStore(cache)
-    cache.load([("a/y", UNREADABLE + b"no key", 2, 0)], 9, 0.0)
-    cache.apply("a/y", value("y"), 11, 0, 0.0)
-    feed = Feed(store, ManualClock())
-    feed.revision = 11
-    assert (await Lister(store, feed).list(cache, ListQuery("a", revision=10, match=EXACT))).entries
-
-
 def test_events_before_the_load_wait_for_it() -> None:
     made = ResourceCache("/registry/configmaps/", Indexer())
     made.apply("a/old", value("old"), 3, 0, 0.0)

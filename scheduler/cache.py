@@ -56,8 +56,10 @@ class Cache:
 
     def set_node(self, node: Node) -> None:
         name = node.metadata.name
-        known = name in self.table.rows
+        known, size = name in self.table.rows, self.table.size
         self.table.set_node(node)
+        if self.table.size > size:
+            self.tallies.grow(self.table.size - size)
         if not known:
             # The watches are independent, so pods may arrive before their node.
             for pod in self.on_node.get(name, {}).values():
@@ -65,7 +67,8 @@ class Cache:
 
     def remove_node(self, name: str) -> None:
         if name in self.table.rows:
-            self.tallies.clear(self.table.rows[name])
+            for pod in self.on_node.get(name, {}).values():
+                self._count(name, pod, -1)
             self.table.remove_node(name)
 
     def set_pod(self, pod: PodInfo) -> bool:

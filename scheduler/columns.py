@@ -118,15 +118,14 @@ class NodeTable:
         self.image_scores.clear()
 
     def remove_node(self, name: str) -> None:
+        """The usage of its pods must have been subtracted."""
         row = self.rows.pop(name)
         self.live[row] = False
         self.set_images(row, None)
         self.names[row] = ""
         self._free.append(row)
-        for table in (self.allocatable, self.requested, self.weighed):
-            for column in table.values():
-                column[row] = 0
-        self.pod_count[row] = 0
+        for column in self.allocatable.values():
+            column[row] = 0
         for column in self.labels.values():
             column[row] = ABSENT
         self.taint_sets[row] = 0

@@ -11,6 +11,14 @@ def matches(selector: LabelSelector | None, labels: dict[str, str]) -> bool:
     return selector is not None and selector.matches(labels)
 
 
+def exact_labels(selector: LabelSelector | None) -> dict[str, str]:
+    """The labels that all matching objects have."""
+    if selector is None:
+        return {}
+    single = (one for one in selector.matchExpressions if one.operator == "In" and len(one.values) == 1)
+    return selector.matchLabels | {one.key: one.values[0] for one in single}
+
+
 def labels_mask(selector: LabelSelector, table: NodeTable) -> Mask:
     """Nodes whose labels match; an empty selector matches all."""
     mask = table.live.copy()

@@ -58,14 +58,15 @@ class InterPodAffinity:
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         reasons: dict[str, Mask] = {}
         affinity = pod.pod.spec.affinity
-        if affinity is None and not self.cache.tallies.excludes:
+        excluding = [wish for wish in self.cache.tallies.wishes.about(pod) if wish.weight is None]
+        if affinity is None and not excluding:
             return FilterResult()
         missing = self._unattracted(pod, table)
         against = np.zeros(table.size, dtype=np.bool_)
         for term in required(affinity, anti=True):
             against |= in_domains(table.places(term.topologyKey), self._counts([term], pod)[0]) > 0
         repelled = np.zeros(table.size, dtype=np.bool_)
-        for wish in self.cache.tallies.wishes(required=True):
+        for wish in excluding:
             if term_matches(wish.term, wish.owner, pod, self.labels_of):
                 repelled |= in_domains(table.places(wish.term.topologyKey), wish.counts) > 0
         left = table.live.copy()  # a node has only the first of these reasons
@@ -91,7 +92,7 @@ class InterPodAffinity:
 
     def _counts(self, terms: Sequence[PodTerm], pod: PodInfo) -> list[Ints]:
         """By row: how many pods match all `terms` of `pod`. Upstream, too, wants one pod that matches all."""
-        one = terms[0].labelSelector.matchLabels if terms[0].labelSelector is not None else {}
+        one = selectors.exact_labels(terms[0].labelSelector)
         key, labels_of = ("near", *map(pod.term_key, terms)), self.labels_of
         question = Question(key, one, lambda other: all(term_matches(term, pod, other, labels_of) for term in terms))
         return self.cache.counts(question)
@@ -104,7 +105,7 @@ class InterPodAffinity:
                 total = near if total is None else total + near
         if total is None and self.ignorePreferredTermsOfExistingPods:
             return None
-        for wish in self.cache.tallies.wishes(required=False):
+        for wish in self.cache.tallies.wishes.about(pod):
             weight = self.hardPodAffinityWeight if wish.weight == HARD else wish.weight or 0.0
             if weight and term_matches(wish.term, wish.owner, pod, self.labels_of):
                 near = weight * in_domains(table.places(wish.term.topologyKey), wish.counts)

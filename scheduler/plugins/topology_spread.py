@@ -132,7 +132,7 @@ class PodTopologySpread:
             return stays and selectors.matches(selector, meta.labels)
 
         key = ("spread", namespace, msgspec.json.encode(selector))
-        return self.cache.counts(Question(key, selector.matchLabels, matches))
+        return self.cache.counts(Question(key, selectors.exact_labels(selector), matches))
 
 
 def _labelled(constraints: Sequence[SpreadConstraint], table: NodeTable) -> Mask:

@@ -1,4 +1,4 @@
-"""What a pod with a volume costs the scheduler among many nodes, volumes and other such pods."""
+"""What a pod costs the scheduler among many nodes, volumes and other pods."""
 
 import asyncio
 from typing import Any
@@ -6,6 +6,7 @@ from typing import Any
 import pytest
 
 from kubeclient.agreements.volumes import CLAIMS, CLASSES, VOLUMES, Claim, StorageClass, Volume
+from scheduler.plugins.pods_near import InterPodAffinity
 from scheduler.plugins.volume_binding import NO_PROVISIONER, VolumeBinding
 from scheduler.pod_info import PodInfo
 from scheduler.queue import QueuePlace
@@ -105,3 +106,21 @@ async def test_pods_that_wait_for_a_provisioner_look_only_at_their_own_claims() 
     for one in waits:
         one.cancel()
     await asyncio.gather(*waits, return_exceptions=True)
+
+
+@pytest.mark.parametrize("form", ["matchLabels", "matchExpressions"])
+def test_the_anti_affinity_of_other_applications_costs_nothing(form: str) -> None:
+    def lonely(app: str, node: str = "") -> Pod:
+        wanted = {"app": app} if form == "matchLabels" else [{"key": "app", "operator": "In", "values": [app]}]
+        terms = [{"topologyKey": HOST, "labelSelector": {form: wanted}}]
+        affinity = {"podAntiAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": terms}}
+        return make_pod(app, node=node, labels={"app": app}, affinity=affinity)
+
+    def cost(others: int) -> int:
+        cache, pod = cluster(2).service.cache, PodInfo(lonely("new"))
+        for number in range(others):
+            cache.set_pod(PodInfo(lonely(f"a{number}", "n0")))
+        plugin, table = InterPodAffinity(cache, lambda namespace: {}), cache.table
+        return lines_run(lambda: (plugin.filter(pod, table), plugin.score(pod, table, table.live)))
+
+    assert cost(200) <= cost(2)

@@ -5,7 +5,7 @@ Rows are reused after a node leaves; `live` masks the empty ones. Strings are in
 has a column of value numbers (-1: the node lacks the key). Only the cache writes; plugins read.
 """
 
-from collections.abc import Hashable, Iterable, Mapping
+from collections.abc import Hashable, Iterable, Mapping, Set
 from typing import Any, Generic, TypeVar
 
 from kinds.podspec.node_matching import Taint
@@ -69,6 +69,7 @@ class NodeTable:
         self.generation = 0
         self._most_words = LEAST_FORGOTTEN
         self._places: dict[str, Ints] = {}
+        self._labelled: dict[str, dict[str | None, set[int]]] = {}
 
     def __len__(self) -> int:
         return len(self.rows)
@@ -155,6 +156,7 @@ class NodeTable:
         self.generation += 1
         self.used.clear()
         self._places.clear()
+        self._labelled.clear()
 
     def _grow(self) -> None:
         old = self.size
@@ -216,6 +218,28 @@ class NodeTable:
         """The column of a label key; all ABSENT if no node has it."""
         found = self.labels.get(key)
         return np.full(self.size, ABSENT, dtype=np.int64) if found is None else found
+
+    def mask(self, rows: Iterable[int]) -> Mask:
+        found = np.zeros(self.size, dtype=np.bool_)
+        for row in rows:
+            found[row] = True
+        return found
+
+    def named(self, names: Iterable[str]) -> Mask:
+        """Unknown names are left out."""
+        return self.mask(self.rows[name] for name in names if name in self.rows)
+
+    def labels_of(self, row: int) -> dict[str, str]:
+        node = self.nodes[row]
+        return node.metadata.labels if node is not None else {}
+
+    def labelled(self, key: str, value: str) -> Set[int]:
+        """The rows of the nodes with this label."""
+        if key not in self._labelled:
+            self._labelled[key] = {}
+            for row in self.rows.values():
+                self._labelled[key].setdefault(self.labels_of(row).get(key), set()).add(row)
+        return self._labelled[key].get(value, frozenset())
 
     def places(self, key: str) -> Ints:
         """By row the number of the node's domain: all with one value of the label `key` share it; 0: no value."""

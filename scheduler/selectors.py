@@ -1,5 +1,9 @@
 """Matches label selectors with dicts of labels and with label columns."""
 
+from collections.abc import Set
+from functools import reduce
+from operator import and_, or_
+
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, holds
 from kubeclient.views import LabelSelector
 from scheduler.arrays import Mask, np
@@ -19,13 +23,23 @@ def exact_labels(selector: LabelSelector | None) -> dict[str, str]:
     return selector.matchLabels | {one.key: one.values[0] for one in single}
 
 
-def labels_mask(selector: LabelSelector, table: NodeTable) -> Mask:
+def selects_node(selector: NodeSelector | None, table: NodeTable, node: str) -> bool:
+    return selector is None or selector.selects(node, table.labels_of(table.rows[node]))
+
+
+def term_rows(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
+    """As `term_mask`, for storage: each node may have its own, so columns would take the number of nodes squared."""
+    wanted = term.matchExpressions
+    if not wanted or term.matchFields or not all(one.operator == "In" and one.values for one in wanted):
+        return set(map(int, np.flatnonzero(term_mask(term, table))))
+    return reduce(and_, [reduce(or_, [table.labelled(one.key, value) for value in one.values]) for one in wanted])
+
+
+def labels_rows(selector: LabelSelector, table: NodeTable) -> Set[int]:
     """Nodes whose labels match; an empty selector matches all."""
-    mask = table.live.copy()
     equal = [Requirement(key, "In", [value]) for key, value in selector.matchLabels.items()]
-    for expression in (*equal, *selector.matchExpressions):
-        mask &= column_mask(expression, table)
-    return mask
+    term = NodeSelectorTerm([*equal, *selector.matchExpressions])
+    return set(table.rows.values()) if selector.is_empty else term_rows(term, table)
 
 
 def selector_mask(selector: NodeSelector | None, table: NodeTable) -> Mask:
@@ -53,8 +67,6 @@ def term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
 def column_mask(expression: Requirement, table: NodeTable) -> Mask:
     column = table.label(expression.key)
     match expression.operator:
-        case "In" if len(expression.values) == 1:  # faster than `isin`, and asked for each node's storage
-            return column == table.values.find(expression.values[0])
         case "In":
             return np.isin(column, [table.values.find(v) for v in expression.values])
         case "NotIn":

@@ -1,7 +1,7 @@
 """Claims, volumes and storage classes from the watches, and what is written to them before a pod is bound."""
 
 import asyncio
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from component_base.tasks import first_of
@@ -69,16 +69,12 @@ class Storage:
         """Names of PersistentVolumes that are attached, or on the way to it or from it."""
         return [one.spec.source.persistentVolumeName for one in self._attachments.indexed("node", node)]
 
-    def volumes_for(self, claim: volumes.Claim, labels: Mapping[str, str] | None = None) -> list[volumes.Volume]:
-        """Those of the claim's class that nobody has, or that are reserved for it.
+    def volumes_for(self, claim: volumes.Claim) -> list[volumes.Volume]:
+        """Those of the claim's class that nobody has, or that are reserved for a claim of its name."""
+        free = self.volumes.indexed("offered to", claim.class_name)
+        return free + self.volumes.indexed("offered to", f"{claim.class_name} {claim.metadata.key}")
 
-        With a node's `labels`, most free ones that it cannot reach are left out, and some may come twice.
-        """
-        places = ["free"] if labels is None else ["anywhere", *map("=".join, labels.items())]
-        keys = (f"{claim.class_name} {place}" for place in (*places, claim.metadata.key))
-        return [one for key in keys for one in self.volumes.indexed("offered to", key)]
-
-    def capacities(self, storage_class: volumes.StorageClass) -> Iterable[volumes.StorageCapacity] | None:
+    def capacities(self, storage_class: volumes.StorageClass) -> Sequence[volumes.StorageCapacity] | None:
         """How much storage the class's provisioner can still create, and where; None if it does not tell."""
         driver = self._csi_drivers.get(storage_class.provisioner)
         if driver is None or not driver.spec.storageCapacity:
@@ -130,13 +126,6 @@ class Storage:
 
 
 def _offered_to(volume: volumes.Volume) -> list[str]:
-    """The claim that it is reserved for, as most volumes are; or all of its class, on nodes with some label."""
-    if (reference := volume.spec.claimRef) is not None:
-        return [f"{volume.class_name} {reference.key}"]
-    required = volume.spec.nodeAffinity and volume.spec.nodeAffinity.required
-    places = ["free"] if required else ["free", "anywhere"]
-    for term in required.nodeSelectorTerms if required else ():
-        exact = (one for one in term.matchExpressions if one.operator == "In")
-        label = max(exact, key=lambda one: one.key.endswith("hostname"), default=None)
-        places += [f"{label.key}={value}" for value in label.values] if label else ["anywhere"]
-    return [f"{volume.class_name} {place}" for place in places]
+    """All claims of its class, or only the one that it is reserved for. Most volumes of a cluster have a claim."""
+    reference = volume.spec.claimRef
+    return [volume.class_name if reference is None else f"{volume.class_name} {reference.key}"]

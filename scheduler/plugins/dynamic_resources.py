@@ -14,6 +14,7 @@ from scheduler.devices.search import MAX_TRIES, Chosen, Impossible, Search, TooM
 from scheduler.devices.state import DeviceState, Reservation
 from scheduler.plugins import FilterResult, normalise
 from scheduler.pod_info import PodInfo
+from scheduler.selectors import selects_node
 
 if TYPE_CHECKING:
     from apimachinery.cel import environment, errors
@@ -87,7 +88,7 @@ class DynamicResources:
                 self._extended[node] = made[from_claim]
                 asked.append(made[from_claim].claim)
             if not sentence and asked:
-                there = offers(self._state.pools(node), node, _labels(table, node))
+                there = offers(self._state.pools(node), node, table.labels_of(row))
                 search = Search(asked, *there, used, partial(_selects, classes, {}, budget), left, tries_left)
                 try:
                     if chosen := search.run():
@@ -205,14 +206,9 @@ def _selects(
     return known[place]
 
 
-def _labels(table: NodeTable, node: str) -> Mapping[str, str]:
-    found = table.nodes[table.rows[node]]
-    return found.metadata.labels if found is not None else {}
-
-
 def _reaches(claim: devices.ResourceClaim, table: NodeTable, node: str) -> bool:
     given = claim.status.allocation
-    return given is None or given.nodeSelector is None or given.nodeSelector.selects(node, _labels(table, node))
+    return given is None or selects_node(given.nodeSelector, table, node)
 
 
 def _worth(claim: devices.ResourceClaim, chosen: Sequence[Chosen]) -> int:

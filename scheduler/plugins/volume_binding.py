@@ -5,7 +5,12 @@ consumer gets a volume when the node is chosen: an existing one, or one that a p
 has room for it there (KEP-1472). While a claim with immediate binding is unbound, no node is possible.
 """
 
+from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
+from itertools import chain
+
+import msgspec
 
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement
 from kubeclient.agreements import volumes
@@ -24,6 +29,19 @@ NO_SUCH_VOLUME = "node(s) unavailable due to one or more pvc(s) bound to non-exi
 UNBOUND = "pod has unbound immediate PersistentVolumeClaims"
 
 
+@dataclass(frozen=True, slots=True)
+class Supply:
+    """What a claim of `size` bytes would get, by the rows of the nodes."""
+
+    claim: volumes.Claim
+    size: int
+    present: dict[int, volumes.Volume]
+    #: Where it gets a present volume or a new one.
+    served: Mask
+    #: How much storage the provisioner has, where a volume of this size fits; None if it does not tell.
+    free: dict[int, int] | None
+
+
 class VolumeBinding:
     name = "VolumeBinding"
 
@@ -32,6 +50,8 @@ class VolumeBinding:
         #: By claim: the write that is under way for another pod, and its node. Pods that share a claim follow it.
         self._assumed: dict[str, tuple[Binding, str]] = {}
         self._taken: set[str] = set()  # the names of their volumes
+        #: The last filtered pod and what it would get, for the rest of its decision.
+        self._filtered: tuple[PodInfo | None, list[Supply]] = None, []
 
     def assume(self, bindings: Iterable[Binding], node: str) -> None:
         """To be called before `bindings` are written; `forget` once their claims are bound, or if that has failed."""
@@ -50,7 +70,7 @@ class VolumeBinding:
         for one in bindings:
             claim = self._storage.claims.get(one.claim.metadata.key)
             volume = self._storage.volumes.get(claim.spec.volumeName) if claim is not None else None
-            if volume is not None and not _selects(_required(volume), table, node):
+            if volume is not None and not selectors.selects_node(_required(volume), table, node):
                 where = f'pv "{volume.metadata.name}" node affinity doesn\'t match node "{node}"'
                 raise ValueError(f"{where}: no matching NodeSelectorTerms")
 
@@ -58,7 +78,7 @@ class VolumeBinding:
         if not pod.claims:
             return FilterResult()
         reasons: dict[str, Mask] = {}
-        claims, waiting = list[volumes.Claim](), list[volumes.Claim]()
+        claims: list[volumes.Claim] = []
         for key in pod.claims:
             claim = self._storage.claims.get(key)
             refusal = _refusal(pod, key, claim)
@@ -74,22 +94,16 @@ class VolumeBinding:
                     _add(reasons, NO_SUCH_VOLUME, table.live.copy())
                 else:
                     _add(reasons, CONFLICT, table.live & ~selectors.selector_mask(_required(volume), table))
-            elif waits and not claim.spec.volumeName:  # the binder looks after a volume asked for by name
-                waiting.append(claim)
-            else:
+            elif not waits or claim.spec.volumeName:  # the binder looks after a volume asked for by name
                 return FilterResult(everywhere=UNBOUND)
-        if waiting and all(map(self._is_made_anywhere, waiting)):
-            for claim in waiting:
-                _add(reasons, NO_ROOM, table.live & ~self._room(claim, table))
-        elif waiting:
-            missing, full = table.live.copy(), np.zeros(table.size, dtype=np.bool_)
-            room = {claim.metadata.key: self._room(claim, table) for claim in waiting}
-            for name, row in table.rows.items():
-                chosen = self.bindings_of(waiting, table, name)
-                missing[row] = chosen is None
-                full[row] = any(one.volume is None and not room[one.claim.metadata.key][row] for one in chosen or ())
-            _add(reasons, NOTHING_TO_BIND, missing)
-            _add(reasons, NO_ROOM, full)
+        supplies, served = self._supplies(pod, table), table.live
+        self._filtered = pod, supplies
+        for one in supplies:
+            served = served & one.served
+        _add(reasons, NOTHING_TO_BIND, table.live & ~served)
+        for one in supplies:
+            if one.free is not None:
+                _add(reasons, NO_ROOM, served & ~table.mask([*one.present, *one.free]))
         return FilterResult(reasons)
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
@@ -97,90 +111,95 @@ class VolumeBinding:
 
         Present volumes that they would get count alone, compared with the claims' sizes.
         """
-        claims = [claim for claim in map(self._storage.claims.get, pod.claims) if claim and not claim.is_bound]
-        if not claims:
-            return None
-        scores, free = np.zeros(table.size), {claim.metadata.key: self._free(claim, table) for claim in claims}
-        if all(map(self._is_made_anywhere, claims)) and not any((one >= 0).any() for one in free.values()):
-            return scores
-        for row in np.flatnonzero(feasible):
-            bindings = self.bindings_of(claims, table, table.names[int(row)]) or []
+        supplies = self._recalled(pod, table)
+        if not any(one.present or one.free for one in supplies):
+            return np.zeros(table.size) if supplies else None
+        scores = np.zeros(table.size)
+        for one in supplies:
+            feasible = feasible & one.served  # a profile may do without the filter
+        for row in map(int, np.flatnonzero(feasible)):
             used: dict[str, tuple[int, int]] = {}
-            for one in [one for one in bindings if one.volume is not None] or bindings:
-                name, size = one.claim.class_name, volumes.storage(one.claim.spec.resources.requests)
-                asked, room = used.get(name, (0, 0))
-                if one.volume is not None:
-                    room += volumes.storage(one.volume.spec.capacity)
-                elif (room := int(free[one.claim.metadata.key][row])) < 0:
-                    continue
-                used[name] = asked + size, room
+            for one in [one for one in supplies if row in one.present] or supplies:
+                asked, room = used.get(name := one.claim.class_name, (0, 0))
+                if row in one.present:
+                    used[name] = asked + one.size, room + volumes.storage(one.present[row].spec.capacity)
+                elif one.free and row in one.free:
+                    used[name] = asked + one.size, one.free[row]
             marks = [100 - asked * 100 // room if 0 < room >= asked else 0 for asked, room in used.values()]
             scores[row] = int(sum(marks) / len(marks) + 0.5) if marks else 0
         return scores
 
-    def _is_made_anywhere(self, claim: volumes.Claim) -> bool:
-        """Whether it would get a new volume on every node, as most claims do. Then no node needs a look of its own."""
-        found, meta = self._storage.classes.get(claim.class_name), claim.metadata
-        if found is None or found.provisioner == NO_PROVISIONER or found.allowedTopologies:
-            return False
-        has_node = meta.key in self._assumed or meta.annotations.get(volumes.SELECTED_NODE)
-        return not has_node and not self._storage.volumes_for(claim)
-
     def bindings(self, pod: PodInfo, table: NodeTable, node: str) -> list[Binding]:
-        """`node` must have passed the filter."""
+        """`node` must have just passed the filter."""
+        supplies, row = self._recalled(pod, table), table.rows[node]
+        is_served = all(one.served[row] for one in supplies)
+        return [Binding(one.claim, one.present.get(row)) for one in supplies if is_served]
+
+    def _recalled(self, pod: PodInfo, table: NodeTable) -> list[Supply]:
+        return self._filtered[1] if self._filtered[0] is pod else self._supplies(pod, table)
+
+    def _supplies(self, pod: PodInfo, table: NodeTable) -> list[Supply]:
+        """For the claims that are not bound. The smallest one chooses first."""
         claims = [claim for claim in map(self._storage.claims.get, pod.claims) if claim and not claim.is_bound]
-        return self.bindings_of(claims, table, node) or []
+        found: list[Supply] = []
+        for claim in sorted(claims, key=lambda one: volumes.storage(one.spec.resources.requests)):
+            offered, made = self._sources(claim, table)
+            present, size = _first_reached(offered, found, table), volumes.storage(claim.spec.resources.requests)
+            found.append(Supply(claim, size, present, made | table.mask(present), self._free(claim, size, table)))
+        return found
 
-    def bindings_of(self, claims: list[volumes.Claim], table: NodeTable, node: str) -> list[Binding] | None:
-        """A different volume for each claim, smallest claim first; None if one of them finds none."""
-        chosen: list[Binding] = []
-        for claim in sorted(claims, key=lambda c: volumes.storage(c.spec.resources.requests)):
-            one = self._binding(claim, chosen, table, node)
-            if one is None:
-                return None
-            chosen.append(one)
-        return chosen
-
-    def _binding(self, claim: volumes.Claim, chosen: list[Binding], table: NodeTable, node: str) -> Binding | None:
-        assumed, chosen_node = self._assumed.get(claim.metadata.key, (None, ""))
+    def _sources(self, claim: volumes.Claim, table: NodeTable) -> tuple[list[volumes.Volume], Mask]:
+        """The volumes that the claim may get, the best first, and the nodes for which a new one may be made."""
+        assumed, node = self._assumed.get(claim.metadata.key, (None, ""))
         if assumed is not None and assumed.volume is not None:
-            return Binding(claim, assumed.volume) if _selects(_required(assumed.volume), table, node) else None
+            return [assumed.volume], table.mask(())
+        made = _provisioned(self._storage.classes.get(claim.class_name), table)
         # A provisioner that cannot serve the node removes the annotation. Until then, it may be at work there.
-        chosen_node = chosen_node or claim.metadata.annotations.get(volumes.SELECTED_NODE, "")
-        if chosen_node not in ("", node):
+        if node := node or claim.metadata.annotations.get(volumes.SELECTED_NODE, ""):
+            return [], made & table.named([node])
+        free = (one for one in self._storage.volumes_for(claim) if one.metadata.name not in self._taken)
+        fitting = [one for one in free if volumes.best_volume([one], claim)]
+        # With a volume that is reserved for it, the claim gets no other one.
+        return [one for one in fitting if one.spec.claimRef] or sorted(fitting, key=_preference), made
+
+    def _free(self, claim: volumes.Claim, size: int, table: NodeTable) -> dict[int, int] | None:
+        found = self._storage.classes.get(claim.class_name)
+        if found is None or (capacities := self._storage.capacities(found)) is None:
             return None
-        if not chosen_node and (there := table.nodes[table.rows[node]]) is not None:
-            offered, others = self._storage.volumes_for(claim, there.metadata.labels), [one.volume for one in chosen]
-            free = [one for one in offered if one.metadata.name not in self._taken and one not in others]
-            # With a volume that is reserved for it, the claim gets no other one.
-            own = [one for one in free if one.spec.claimRef and not volumes.mismatch(one, claim, is_reserved=True)]
-            volume = volumes.best_volume([one for one in own or free if _selects(_required(one), table, node)], claim)
-            if volume is not None:
-                return Binding(claim, volume)
-        return Binding(claim, None) if self._can_be_made(claim, table, node) else None
-
-    def _room(self, claim: volumes.Claim, table: NodeTable) -> Mask:
-        """Nodes for which the provisioner can create a volume of the claim's size, as far as it tells."""
-        found = self._storage.classes.get(claim.class_name)
-        if found is None or self._storage.capacities(found) is None:
-            return table.live
-        return self._free(claim, table) >= 0
-
-    def _free(self, claim: volumes.Claim, table: NodeTable) -> Scores:
-        """How much storage the provisioner has for each node, if a volume of the claim's size fits; otherwise -1."""
-        found = self._storage.classes.get(claim.class_name)
-        size, free = volumes.storage(claim.spec.resources.requests), np.full(table.size, -1.0)
-        for one in (self._storage.capacities(found) if found is not None else None) or ():
+        free: dict[int, int] = {}
+        for one in reversed(capacities):  # of several for a node, the first counts
             if one.nodeTopology is not None and one.largest_volume >= size:
-                free = np.where(selectors.labels_mask(one.nodeTopology, table) & (free < 0), float(one.free), free)
+                free |= dict.fromkeys(selectors.labels_rows(one.nodeTopology, table), one.free)
         return free
 
-    def _can_be_made(self, claim: volumes.Claim, table: NodeTable, node: str) -> bool:
-        found = self._storage.classes.get(claim.class_name)
-        if found is None or found.provisioner == NO_PROVISIONER:
-            return False
-        terms = [[Requirement(e.key, "In", e.values) for e in t.matchLabelExpressions] for t in found.allowedTopologies]
-        return not terms or _selects(NodeSelector(list(map(NodeSelectorTerm, terms))), table, node)
+
+def _preference(volume: volumes.Volume) -> tuple[int, int, str]:
+    """The order in which `best_volume` chooses."""
+    return volumes.storage(volume.spec.capacity), len(volume.spec.accessModes), volume.metadata.name
+
+
+def _first_reached(offered: list[volumes.Volume], earlier: list[Supply], table: NodeTable) -> dict[int, volumes.Volume]:
+    """By row the first volume that the node reaches, and that no `earlier` claim of the pod gets there."""
+    found: dict[int, volumes.Volume] = {}
+    seen: Counter[bytes] = Counter()
+    for volume in offered:
+        reach = msgspec.json.encode(required := _required(volume))
+        seen[reach] += 1
+        if seen[reach] > len(earlier) + 1:  # these nodes have had a better volume for each claim
+            continue
+        parts = [selectors.term_rows(term, table) for term in required.nodeSelectorTerms] if required else []
+        for row in chain(*parts) if required else table.rows.values():
+            if row not in found and all(one.present.get(row) is not volume for one in earlier):
+                found[row] = volume
+    return found
+
+
+def _provisioned(found: volumes.StorageClass | None, table: NodeTable) -> Mask:
+    """The nodes for which volumes of a class can be made."""
+    if found is None or found.provisioner == NO_PROVISIONER:
+        return table.mask(())
+    terms = [[Requirement(e.key, "In", e.values) for e in t.matchLabelExpressions] for t in found.allowedTopologies]
+    return selectors.selector_mask(NodeSelector(list(map(NodeSelectorTerm, terms))) if terms else None, table)
 
 
 def _refusal(pod: PodInfo, key: str, claim: volumes.Claim | None) -> str:
@@ -202,12 +221,6 @@ def _refusal(pod: PodInfo, key: str, claim: volumes.Claim | None) -> str:
 
 def _required(volume: volumes.Volume) -> NodeSelector | None:
     return volume.spec.nodeAffinity.required if volume.spec.nodeAffinity is not None else None
-
-
-def _selects(selector: NodeSelector | None, table: NodeTable, node: str) -> bool:
-    """Looks at this node alone: it is asked for each volume and node, so columns would take their time squared."""
-    there = table.nodes[table.rows[node]]
-    return selector is None or (there is not None and selector.selects(node, there.metadata.labels))
 
 
 def _add(reasons: dict[str, Mask], sentence: str, mask: Mask) -> None:

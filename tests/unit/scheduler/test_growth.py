@@ -5,7 +5,18 @@ from typing import Any
 
 import pytest
 
-from kubeclient.agreements.volumes import CLAIMS, CLASSES, VOLUMES, Claim, StorageClass, Volume
+from kubeclient.agreements.volumes import (
+    CAPACITIES,
+    CLAIMS,
+    CLASSES,
+    CSI_DRIVERS,
+    VOLUMES,
+    Claim,
+    CsiDriver,
+    StorageCapacity,
+    StorageClass,
+    Volume,
+)
 from scheduler.plugins.pods_near import InterPodAffinity
 from scheduler.plugins.volume_binding import NO_PROVISIONER, VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -124,3 +135,41 @@ def test_the_anti_affinity_of_other_applications_costs_nothing(form: str) -> Non
         return lines_run(lambda: (plugin.filter(pod, table), plugin.score(pod, table, table.live)))
 
     assert cost(200) <= cost(2)
+
+
+def decision_cost(world: World) -> int:
+    plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+    table = world.service.cache.table
+    return lines_run(lambda: plugin.score(pod, table, plugin.filter(pod, table).passing(table)))
+
+
+@pytest.mark.parametrize("terms", [[], [on("n0", operator="NotIn")]])
+def test_volumes_that_many_nodes_reach_are_not_compared_with_each(terms: list[Any]) -> None:
+    def cost(count: int) -> int:
+        world = cluster(count)
+        for number in range(count):
+            add_volume(world, f"v{number}", *terms)
+        return decision_cost(world)
+
+    assert cost(80) < 4.1 * cost(20)
+
+
+def test_a_capacity_for_each_node_costs_in_proportion() -> None:
+    def cost(nodes: int) -> int:
+        world = cluster(nodes, "lvm")
+        world.show(CSI_DRIVERS, CsiDriver, {"metadata": {"name": "lvm"}, "spec": {"storageCapacity": True}})
+        for node in world.service.cache.table.rows:
+            told = {"storageClassName": "late", "capacity": "1Ti", "nodeTopology": {"matchLabels": {HOST: node}}}
+            world.show(CAPACITIES, StorageCapacity, {"metadata": {"name": node}, **told})
+        return decision_cost(world)
+
+    assert cost(256) < 4.1 * cost(64)
+
+
+def test_the_volume_of_an_earlier_claim_of_the_same_name_does_not_hide_the_free_ones() -> None:
+    world = cluster(1)
+    add_volume(world, "retained", claimRef={"namespace": "default", "name": "data", "uid": "earlier"})
+    add_volume(world, "free")
+    plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
+    chosen = plugin.bindings(pod, world.service.cache.table, "n0")
+    assert [one.volume.metadata.name for one in chosen if one.volume] == ["free"]

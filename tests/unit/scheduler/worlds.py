@@ -98,9 +98,9 @@ class MemoryStorage(Storage):
     def capacities(self, storage_class: StorageClass) -> list[StorageCapacity] | None:
         return self.room
 
-    def volumes_for(self, claim: Claim, labels: object = None) -> list[Volume]:
+    def volumes_for(self, claim: Claim) -> list[Volume]:
         mine = [one for one in self.volumes.values() if one.class_name == claim.class_name]
-        return [one for one in mine if one.spec.claimRef is None or one.spec.claimRef.names(claim)]
+        return [one for one in mine if one.spec.claimRef is None or one.spec.claimRef.key == claim.metadata.key]
 
 
 #: The resourceVersion of a claim that has got its devices.

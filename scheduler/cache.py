@@ -116,6 +116,14 @@ class Cache:
             certain[row] -= 1
         return [counts, certain]
 
+    def used_below(self, priority: int, resource: str) -> Ints:
+        """By row: how much the pods of a lower priority request; for "pods", their number."""
+
+        def amount(pod: PodInfo) -> int:
+            return pod.priority < priority and (resource == "pods" or pod.requests.get(resource, 0))
+
+        return self.tallies.ask(Question(("below", priority, resource), {}, amount))
+
     def forget(self, uid: str) -> None:
         """Removes an assumed pod; does nothing if the watch has confirmed it meanwhile."""
         if uid in self.assumed:

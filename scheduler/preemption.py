@@ -8,14 +8,15 @@ are kept: first the protected ones, then the most important.
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from math import inf
 
 from apimachinery import timestamps
-from scheduler.arrays import Mask
+from scheduler.arrays import Mask, np
 from scheduler.cache import Cache
 from scheduler.columns import NodeTable
 from scheduler.framework.cycle import feasible
-from scheduler.framework.profile import Profile
+from scheduler.framework.profile import OF_NODES, Profile
 from scheduler.plugins.pods_near import NOT_MATCHED
 from scheduler.plugins.topology_spread import UNLABELLED
 from scheduler.pod_info import PodInfo
@@ -54,6 +55,17 @@ def hindrance(pod: PodInfo, cache: Cache, profile: Profile) -> str:
     return ""
 
 
+def lacks_room(pod: PodInfo, cache: Cache, profile: Profile) -> bool:
+    """Whether each node that the pod may use is too full, even without all pods that it may preempt."""
+    if profile.fit is None:
+        return False
+    preempts = profile.preempts and pod.pod.spec.preemptionPolicy != "Never"
+    table, freed = cache.table, partial(cache.used_below, pod.priority) if preempts else None
+    roomy = profile.fit.filter(pod, table, freed).passing(table)
+    choosing = (one for one in profile.filters if one.name in OF_NODES)
+    return not roomy.any() or not (roomy & feasible(pod, table, choosing)).any()
+
+
 def best(found: Sequence[Preemption]) -> tuple[Preemption | None, str]:
     """Also what upstream says of it."""
     if not found:
@@ -74,14 +86,11 @@ def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tupl
     share = len(cache.table) * args.get("minCandidateNodesPercentage", 10) // 100
     enough, is_harmless = max(args.get("minCandidateNodesAbsolute", 100), share), False
     helped = _may_help(pod, cache.table, profile)
-    for node, row in list(cache.table.rows.items()):
-        if not helped[row]:
-            reasons["Preemption is not helpful for scheduling"] += 1
-            continue
-        lower = [other for other in cache.on_node.get(node, {}).values() if other.priority < pod.priority]
-        if not lower:
-            reasons["No preemption victims found for incoming pod"] += 1
-            continue
+    tried = helped & (cache.used_below(pod.priority, "pods") > 0)
+    reasons["Preemption is not helpful for scheduling"] = len(cache.table) - int(np.count_nonzero(helped))
+    reasons["No preemption victims found for incoming pod"] = int(np.count_nonzero(helped & ~tried))
+    for node in [node for node, row in cache.table.rows.items() if tried[row]]:
+        lower = [other for other in cache.on_node[node].values() if other.priority < pod.priority]
         chosen = _on_node(node, pod, lower, cache, profile, budgets)
         if not isinstance(chosen, Preemption):
             reasons.update(chosen)
@@ -90,7 +99,7 @@ def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tupl
         is_harmless |= not chosen.protected
         if is_harmless and len(found) >= enough:
             break
-    counted = ", ".join(sorted(f"{n} {text}" for text, n in reasons.items()))
+    counted = ", ".join(sorted(f"{n} {text}" for text, n in reasons.items() if n))
     return found, f"0/{len(cache.table)} nodes are available: {counted}."
 
 

@@ -17,6 +17,7 @@ import heapq
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import count
+from math import inf
 
 from scheduler.pod_info import PodInfo
 
@@ -39,6 +40,7 @@ class Waiting:
     attempts: int = 0
     place: QueuePlace | None = None
     ready_at: float = 0.0
+    explained_at: float = -inf  # when a whole decision last refused it, if it has not changed since
     blocked_by: frozenset[str] = frozenset()  # plugins whose verdict kept it out
     moved_meanwhile: bool = False
     ticket: int = 0  # number of its newest heap entry; older ones are ignored
@@ -64,7 +66,7 @@ class SchedulingQueue:
             self._enter(known, now, first=True)
             return
         changed = known.pod.pod.spec != pod.pod.spec or known.pod.pod.metadata.labels != pod.pod.metadata.labels
-        known.pod = pod
+        known.pod, known.explained_at = pod, -inf if changed else known.explained_at
         if known.place is QueuePlace.GATED or (changed and known.place is QueuePlace.UNSCHEDULABLE):
             self._enter(known, now, first=known.place is QueuePlace.GATED)
         elif changed and known.place is QueuePlace.IN_FLIGHT:
@@ -90,7 +92,7 @@ class SchedulingQueue:
                 return found
         return None
 
-    def failed(self, uid: str, blocked_by: frozenset[str], now: float) -> None:
+    def failed(self, uid: str, blocked_by: frozenset[str], now: float, is_explained: bool = True) -> None:
         """No node fits, or binding failed (then `blocked_by` is empty, and it is tried again after the backoff)."""
         found = self.waiting.get(uid)
         if found is None or found.place is not QueuePlace.IN_FLIGHT:
@@ -98,9 +100,10 @@ class SchedulingQueue:
         first, longest = self.backoff
         found.ready_at = now + min(longest, first * 2.0 ** min(found.attempts - 1, 30))  # more may overflow
         found.blocked_by = blocked_by
+        found.explained_at = now if is_explained else found.explained_at
         if blocked_by and not found.moved_meanwhile:
             self._put(found, QueuePlace.UNSCHEDULABLE)
-            self._wake_at(found, now + UNSCHEDULABLE_SECONDS)
+            self._wake_at(found, found.explained_at + UNSCHEDULABLE_SECONDS)
         else:
             self._put(found, QueuePlace.BACKOFF)
             self._wake_at(found, found.ready_at)

@@ -29,7 +29,7 @@ from scheduler.default_selectors import DefaultSelectors
 from scheduler.devices.state import DeviceState, Reservation
 from scheduler.extenders import Extender, ExtenderError, Extenders
 from scheduler.framework.cycle import Alike, SchedulingDecision, decide, feasible
-from scheduler.framework.profile import Choice, Choices, Profile
+from scheduler.framework.profile import OF_NODES, Choice, Choices, Profile
 from scheduler.plugins.dynamic_resources import DynamicResources
 from scheduler.plugins.volume_binding import VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -91,6 +91,7 @@ class SchedulerService:
         }
         self._alike = {name: Alike(self.cache.table, profile) for name, profile in self._profiles.items()}
         self._wake = asyncio.Event()
+        self._nodes_changed_at = clock.monotonic()
         #: How many bindings are being written, and whether there is room for a new batch of them.
         self._writing = 0
         self._room = asyncio.Event()
@@ -125,6 +126,7 @@ class SchedulerService:
         if new is None:
             assert old is not None
             self.cache.remove_node(old.metadata.name)
+            self._nodes_changed_at = self._clock.monotonic()
             self._moved(queue.POD_GONE)  # its pods no longer count
             return
         # Heartbeats and statistics cannot help any pod.
@@ -135,6 +137,7 @@ class SchedulerService:
                 self.cache.table.set_images(row, new)
             return
         self.cache.set_node(new)
+        self._nodes_changed_at = self._clock.monotonic()
         self._moved(None)  # every pod may fit on a new node
 
     def on_pod(self, old: Pod | None, new: Pod | None) -> None:
@@ -246,9 +249,21 @@ class SchedulerService:
             self._cluster.event(waiting.pod.pod, "Warning", "FailedScheduling", text)
             self._reports.put(waiting.pod.pod, text, "SchedulerError")
 
+    def _has_no_news(self, waiting: Waiting, now: float) -> bool:
+        """Whether a pod was told lately that it only lacks room, and a refusal would have nothing to take from it."""
+        pod, told = waiting.pod, waiting.explained_at
+        is_recent = self._nodes_changed_at < told and now < told + queue.UNSCHEDULABLE_SECONDS
+        is_nominated = pod.uid in self.cache.nominated or pod.pod.status.nominatedNodeName
+        holds = is_nominated or self._device_state.made_for(pod.uid)
+        return is_recent and not holds and waiting.blocked_by - OF_NODES == {"NodeResourcesFit"}
+
     async def _decide(self, waiting: Waiting) -> None:
         started, name = self._clock.monotonic(), waiting.pod.pod.spec.schedulerName
         profile, alike = self._profiles[name], self._alike.get(name)
+        # One deleted pod wakes all that lack room. Only now is it known whether those before this one have left any.
+        if self._has_no_news(waiting, started) and preemption.lacks_room(waiting.pod, self.cache, profile):
+            self.queue.failed(waiting.pod.uid, waiting.blocked_by, started, is_explained=False)
+            return
         if self._extenders.concern(waiting.pod):
             with self.cache.nominated_counted(waiting.pod):
                 passing = feasible(waiting.pod, self.cache.table, profile.filters)

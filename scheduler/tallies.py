@@ -24,11 +24,11 @@ MAX_QUESTIONS = 512
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """`key` identifies it. Only pods with all of `labels` match."""
+    """`key` identifies it. Only pods with all of `labels` match. `matches` may also say how much a pod counts."""
 
     key: tuple[object, ...]
     labels: Mapping[str, str]
-    matches: Callable[[PodInfo], bool]
+    matches: Callable[[PodInfo], int]
 
 
 @dataclass(slots=True, eq=False)
@@ -82,8 +82,8 @@ class Tallies:
         if question.key not in known:
             counts = np.zeros(self._table.size, dtype=np.int64)
             for node, pod in self._placed(question):
-                if (row := self._table.rows.get(node, -1)) >= 0 and question.matches(pod):
-                    counts[row] += 1
+                if (row := self._table.rows.get(node, -1)) >= 0 and (amount := question.matches(pod)):
+                    counts[row] += amount
             self._answers.add(question.key, question.labels, (question, counts))
             if len(known) > MAX_QUESTIONS:
                 self._answers.remove(next(iter(known)))
@@ -93,8 +93,8 @@ class Tallies:
     def count(self, row: int, pod: PodInfo, sign: int) -> None:
         """A pod was added to the node in `row` (`sign` 1) or removed from it (-1)."""
         for question, counts in self._answers.about(pod):
-            if question.matches(pod):
-                counts[row] += sign
+            if amount := question.matches(pod):
+                counts[row] += sign * amount
         for key, term, weight in pod.wishes:
             if key not in self.wishes.entries:
                 assert sign > 0, f"{pod.key} leaves, but was never counted"

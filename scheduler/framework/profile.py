@@ -27,6 +27,8 @@ SCORES = {
     **{"TaintToleration": 3, "NodeAffinity": 2, "NodeResourcesFit": 1, "VolumeBinding": 1, "PodTopologySpread": 2},
     **{"InterPodAffinity": 2, "DynamicResources": 2, "NodeResourcesBalancedAllocation": 1, "ImageLocality": 1},
 }
+#: These only look at the pod and the Node.
+OF_NODES = frozenset({"NodeUnschedulable", "TaintToleration", "NodeAffinity"})
 #: These count pods in domains.
 _OF_DOMAINS = "PodTopologySpread", "InterPodAffinity"
 #: These may change their verdict when pods leave a node. The end of a pod alone frees no device.

@@ -11,7 +11,7 @@ from math import sqrt
 from typing import Any
 
 from apimachinery import Obj
-from scheduler.arrays import Mask, Scores, np
+from scheduler.arrays import Ints, Mask, Scores, np
 from scheduler.columns import NodeTable
 from scheduler.plugins import MAX_SCORE, FilterResult
 from scheduler.pod_info import PodInfo
@@ -55,21 +55,19 @@ class NodeResourcesFit:
             return pod.requests
         return {r: n for r, n in pod.requests.items() if r not in ignored and r[: r.find("/") + 1] not in ignored}
 
-    def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
+    def filter(self, pod: PodInfo, table: NodeTable, freed: Callable[[str], Ints] | None = None) -> FilterResult:
+        """`freed`: how much of a resource counts as free on each node, though it is in use."""
         reasons: dict[str, Mask] = {}
-        slots = table.column(table.allocatable, "pods")
-        crowded = table.live & (table.pod_count + 1 > slots)
-        if crowded.any():
-            reasons["Too many pods"] = crowded
-        for resource, amount in self._requests(pod).items():
+        for resource, amount in {**self._requests(pod), "pods": 1}.items():
             if amount == 0:
                 continue
-            free = table.column(table.allocatable, resource) - table.column(table.requested, resource)
-            short = table.live & (free < amount)
+            there = table.column(table.allocatable, resource)
+            free = there - (table.pod_count if resource == "pods" else table.column(table.requested, resource))
+            short = table.live & ((free + freed(resource) if freed else free) < amount)
             if short.any() and self._is_provided(resource):
-                short = short & (table.column(table.allocatable, resource) > 0)
+                short = short & (there > 0)
             if short.any():
-                reasons[f"Insufficient {resource}"] = short
+                reasons["Too many pods" if resource == "pods" else f"Insufficient {resource}"] = short
         return FilterResult(reasons)
 
     def large_enough(self, pod: PodInfo, table: NodeTable) -> Mask:

@@ -17,6 +17,7 @@ from kubeclient.agreements.volumes import (
     StorageClass,
     Volume,
 )
+from scheduler import preemption
 from scheduler.plugins.pods_near import InterPodAffinity
 from scheduler.plugins.volume_binding import NO_PROVISIONER, VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -25,7 +26,7 @@ from scheduler.storage import Binding, Storage
 from scheduler.views import Pod
 from tests.steps import lines_run
 from tests.unit.scheduler.test_service import World
-from tests.unit.scheduler.worlds import make_pod
+from tests.unit.scheduler.worlds import make_node, make_pod
 
 HOST = "kubernetes.io/hostname"
 
@@ -173,3 +174,57 @@ def test_the_volume_of_an_earlier_claim_of_the_same_name_does_not_hide_the_free_
     plugin, pod = VolumeBinding(Storage(world.informers)), PodInfo(claimed(world, "data"))
     chosen = plugin.bindings(pod, world.service.cache.table, "n0")
     assert [one.volume.metadata.name for one in chosen if one.volume] == ["free"]
+
+
+async def refused(world: World, seconds: float = 11.0) -> list[str]:
+    """Lets time pass, decides the pods that are ready, and returns those that were told why they wait."""
+    world.cluster.events.clear()
+    world.clock.advance(seconds)
+    while (waiting := world.service.queue.pop(world.clock.monotonic())) is not None:
+        await world.service.schedule(waiting)
+    await world.settle()
+    return [name for name, reason, _ in world.cluster.events if reason == "FailedScheduling"]
+
+
+def shown(world: World, name: str, cpu: str, **spec: Any) -> Pod:
+    world.service.on_pod(None, pod := make_pod(name, cpu, **spec))
+    return pod
+
+
+async def test_the_room_of_a_deleted_pod_goes_to_one_and_the_others_are_not_decided_again() -> None:
+    world = cluster(1)
+    world.service.on_node(None, make_node("empty", unschedulable=True))
+    first = shown(world, "first", "4", node="n0")
+    for name in "abc":
+        shown(world, name, "3")
+    assert await refused(world) == ["a", "b", "c"]
+    world.service.on_pod(first, None)
+    assert await refused(world, 200) == []
+    assert world.cluster.bound == {"a": "n0"}
+    assert await refused(world, 100) == ["b", "c"]  # five minutes after they were told
+    world.add_nodes("small", cpu="1")
+    assert await refused(world) == ["b", "c"]
+
+
+async def test_a_pod_is_decided_again_once_preemption_would_make_enough_room() -> None:
+    world = cluster(1)
+    equals = [shown(world, name, "1", node="n0", priority=5) for name in "ab"]
+    shown(world, "low", "2", node="n0")
+    shown(world, "large", "4", priority=5)
+    assert await refused(world) == ["large"]
+    world.service.on_pod(equals[0], None)
+    assert await refused(world) == []
+    world.service.on_pod(equals[1], None)
+    await refused(world)
+    assert world.cluster.evicted == ["low"]
+
+
+def test_preemption_does_not_look_at_the_pods_of_nodes_without_victims() -> None:
+    def cost(pods: int) -> int:
+        world, pod = cluster(1), PodInfo(make_pod("large", "4"))
+        for number in range(pods):
+            shown(world, f"p{number}", "1m", node="n0")
+        cache, profile = world.service.cache, world.service._profiles["default-scheduler"]
+        return min(lines_run(lambda: preemption.find(pod, cache, profile, lambda namespace: ())) for _ in range(2))
+
+    assert cost(100) == cost(1)

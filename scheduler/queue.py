@@ -42,7 +42,7 @@ class Waiting:
     ready_at: float = 0.0
     explained_at: float = -inf  # when a whole decision last refused it, if it has not changed since
     blocked_by: frozenset[str] = frozenset()  # plugins whose verdict kept it out
-    moved_meanwhile: bool = False
+    events_seen: int | None = None  # how many there were when it was popped; None if it has changed since
     ticket: int = 0  # number of its newest heap entry; older ones are ignored
 
 
@@ -54,23 +54,19 @@ class SchedulingQueue:
     _active: list[tuple[int, float, int, str]] = field(default_factory=list)
     _timed: list[tuple[float, int, str]] = field(default_factory=list)  # backing off, or unschedulable for long
     _held: dict[frozenset[str], dict[str, Waiting]] = field(default_factory=dict)  # unschedulable, by `blocked_by`
-    _in_flight: dict[str, Waiting] = field(default_factory=dict)
+    _events: int = 0
     _counts: dict[QueuePlace, int] = field(default_factory=lambda: dict.fromkeys(QueuePlace, 0))
     _tickets: "count[int]" = field(default_factory=lambda: count(1))
 
     def set_pod(self, pod: PodInfo, now: float) -> None:
         """A new or changed pod without a node, from the watch. A changed one may fit now."""
-        known = self.waiting.get(pod.uid)
-        if known is None:
-            known = self.waiting[pod.uid] = Waiting(pod, now)
-            self._enter(known, now, first=True)
-            return
+        known = self.waiting.setdefault(pod.uid, Waiting(pod, now))
         changed = known.pod.pod.spec != pod.pod.spec or known.pod.pod.metadata.labels != pod.pod.metadata.labels
-        known.pod, known.explained_at = pod, -inf if changed else known.explained_at
-        if known.place is QueuePlace.GATED or (changed and known.place is QueuePlace.UNSCHEDULABLE):
-            self._enter(known, now, first=known.place is QueuePlace.GATED)
-        elif changed and known.place is QueuePlace.IN_FLIGHT:
-            known.moved_meanwhile = True
+        known.pod = pod
+        if changed:
+            known.explained_at, known.events_seen = -inf, None
+        if known.place in (None, QueuePlace.GATED) or (changed and known.place is QueuePlace.UNSCHEDULABLE):
+            self._enter(known, now)
 
     def remove(self, uid: str) -> None:
         found = self.waiting.pop(uid, None)
@@ -82,13 +78,13 @@ class SchedulingQueue:
         while self._timed and self._timed[0][0] <= now:
             _, ticket, uid = heapq.heappop(self._timed)
             if self._is_current(ticket, uid):
-                self._enter(self.waiting[uid], now, first=False)
+                self._enter(self.waiting[uid], now)
         while self._active:
             _, _, ticket, uid = heapq.heappop(self._active)
             if self._is_current(ticket, uid) and (found := self.waiting[uid]).place is QueuePlace.ACTIVE:
                 self._put(found, QueuePlace.IN_FLIGHT)
                 found.attempts += 1
-                found.moved_meanwhile = False
+                found.events_seen = self._events
                 return found
         return None
 
@@ -101,23 +97,21 @@ class SchedulingQueue:
         found.ready_at = now + min(longest, first * 2.0 ** min(found.attempts - 1, 30))  # more may overflow
         found.blocked_by = blocked_by
         found.explained_at = now if is_explained else found.explained_at
-        if blocked_by and not found.moved_meanwhile:
+        if blocked_by and found.events_seen == self._events:
             self._put(found, QueuePlace.UNSCHEDULABLE)
             self._wake_at(found, found.explained_at + UNSCHEDULABLE_SECONDS)
         else:
-            self._put(found, QueuePlace.BACKOFF)
-            self._wake_at(found, found.ready_at)
+            self._enter(found, now)
 
     def move(self, now: float, plugins: frozenset[str] | None = None, claim: str = "") -> None:
         """The cluster has changed: moves the pods that one of `plugins` has excluded to the ready ones. None: all.
 
         With the key of a `claim`, only the pods that use it.
         """
-        for found in self._in_flight.values():
-            found.moved_meanwhile = True
+        self._events += 1
         helped = [group for by, group in self._held.items() if plugins is None or not plugins.isdisjoint(by)]
         for found in [one for group in helped for one in group.values() if not claim or claim in one.pod.claims]:
-            self._enter(found, now, first=False)
+            self._enter(found, now)
 
     def next_due(self) -> float | None:
         """When to check again without an event; None if no pod waits for a certain time."""
@@ -128,10 +122,10 @@ class SchedulingQueue:
     def counts(self) -> dict[str, int]:
         return {place.value: number for place, number in self._counts.items()}
 
-    def _enter(self, found: Waiting, now: float, first: bool) -> None:
+    def _enter(self, found: Waiting, now: float) -> None:
         if found.pod.pod.spec.schedulingGates or found.pod.awaits_claims:
             self._put(found, QueuePlace.GATED)
-        elif first or found.ready_at <= now:
+        elif found.ready_at <= now:
             self._put(found, QueuePlace.ACTIVE)
             found.active_since = now if found.active_since is None else found.active_since
             found.ticket = next(self._tickets)
@@ -145,18 +139,14 @@ class SchedulingQueue:
         uid = found.pod.uid
         if found.place is not None:
             self._counts[found.place] -= 1
-        if found.place is QueuePlace.IN_FLIGHT:
-            del self._in_flight[uid]
-        elif found.place is QueuePlace.UNSCHEDULABLE:
+        if found.place is QueuePlace.UNSCHEDULABLE:
             del self._held[found.blocked_by][uid]
             if not self._held[found.blocked_by]:
                 del self._held[found.blocked_by]
         found.place = place
         if place is not None:
             self._counts[place] += 1
-        if place is QueuePlace.IN_FLIGHT:
-            self._in_flight[uid] = found
-        elif place is QueuePlace.UNSCHEDULABLE:
+        if place is QueuePlace.UNSCHEDULABLE:
             self._held.setdefault(found.blocked_by, {})[uid] = found
 
     def _wake_at(self, found: Waiting, due: float) -> None:

@@ -21,7 +21,7 @@ from scheduler import preemption
 from scheduler.plugins.pods_near import InterPodAffinity
 from scheduler.plugins.volume_binding import NO_PROVISIONER, VolumeBinding
 from scheduler.pod_info import PodInfo
-from scheduler.queue import QueuePlace
+from scheduler.queue import QueuePlace, SchedulingQueue
 from scheduler.storage import Binding, Storage
 from scheduler.views import Pod
 from tests.steps import lines_run
@@ -228,3 +228,13 @@ def test_preemption_does_not_look_at_the_pods_of_nodes_without_victims() -> None
         return min(lines_run(lambda: preemption.find(pod, cache, profile, lambda namespace: ())) for _ in range(2))
 
     assert cost(100) == cost(1)
+
+
+def test_an_event_costs_nothing_for_pods_in_flight_and_is_not_lost_on_them() -> None:
+    queue = SchedulingQueue()
+    for number in range(100):
+        queue.set_pod(PodInfo(make_pod(f"p{number}")), 0.0)
+        queue.pop(0.0)
+    assert lines_run(lambda: queue.move(0.0)) < 20
+    queue.failed("uid-p0", frozenset({"NodePorts"}), 0.0)
+    assert queue.waiting["uid-p0"].place is QueuePlace.BACKOFF

@@ -46,14 +46,6 @@ class Cache:
         fewest = min([self.placed, *(self._labelled.get(label, ()) for label in question.labels.items())], key=len)
         return map(self.placed.__getitem__, fewest)
 
-    def _relabel(self, uid: str, old: dict[str, str], new: dict[str, str]) -> None:
-        for label in new.items() - old.items():
-            self._labelled.setdefault(label, set()).add(uid)
-        for label in old.items() - new.items():
-            self._labelled[label].remove(uid)
-            if not self._labelled[label]:
-                del self._labelled[label]
-
     def set_node(self, node: Node) -> None:
         name = node.metadata.name
         known, size = name in self.table.rows, self.table.size
@@ -72,7 +64,7 @@ class Cache:
             self.table.remove_node(name)
 
     def set_pod(self, pod: PodInfo) -> bool:
-        """A bound pod from the watch, which replaces an assumption. Returns whether its node has other room now."""
+        """A bound pod from the watch, which replaces an assumption. Returns whether it counts differently now."""
         node = pod.pod.spec.nodeName
         assert node, f"{pod.key} is not bound"
         self.assumed.discard(pod.uid)
@@ -81,7 +73,8 @@ class Cache:
             self.remove_pod(pod.uid)
             return before is not None
         if before is not None and before[0] == node and _counted(before[1]) == _counted(pod):
-            self._replace(node, before[1], pod)
+            self.placed[pod.uid] = node, pod  # most changes only concern its status
+            self.on_node[node][pod.uid] = pod
             return False
         self.remove_pod(pod.uid)
         self._place(node, pod)
@@ -135,7 +128,10 @@ class Cache:
         if gone is None:
             return
         node, pod = gone
-        self._relabel(uid, pod.pod.metadata.labels, {})
+        for label in pod.pod.metadata.labels.items():
+            self._labelled[label].remove(uid)
+            if not self._labelled[label]:
+                del self._labelled[label]
         group = self.on_node[node]
         del group[uid]
         if not group:
@@ -143,21 +139,9 @@ class Cache:
         self._count(node, pod, -1)
         self._count_claims(node, pod, -1)
 
-    def _replace(self, node: str, old: PodInfo, new: PodInfo) -> None:
-        """Updates a pod without counting it again. Most changes only concern its status, which is not counted."""
-        before, after = old.pod.metadata, new.pod.metadata
-        ending = (before.deletionTimestamp is None) != (after.deletionTimestamp is None)
-        row = self.table.rows.get(node) if ending or before.labels != after.labels else None
-        if row is not None:
-            self.tallies.count(row, old, -1)
-        self._relabel(new.uid, before.labels, after.labels)
-        self.placed[new.uid] = (node, new)
-        self.on_node[node][new.uid] = new
-        if row is not None:
-            self.tallies.count(row, new, 1)
-
     def _place(self, node: str, pod: PodInfo) -> None:
-        self._relabel(pod.uid, {}, pod.pod.metadata.labels)
+        for label in pod.pod.metadata.labels.items():
+            self._labelled.setdefault(label, set()).add(pod.uid)
         self.placed[pod.uid] = (node, pod)
         self.on_node.setdefault(node, {})[pod.uid] = pod
         self._count(node, pod, 1)
@@ -178,8 +162,9 @@ class Cache:
 
 
 def _counted(pod: PodInfo) -> tuple[object, ...]:
-    """The parts of a placed pod that the table counts and that can change."""
-    spec = pod.pod.spec
+    """The parts of a placed pod that the table and the tallies count, and that can change."""
+    meta, spec = pod.pod.metadata, pod.pod.spec
     # While a pod is resized, what it still has counts, too. For all others, a new status costs no addition.
     is_resized = spec.resources is not None or pod.pod.status.containerStatuses
-    return spec.containers, spec.initContainers, spec.resources, spec.overhead, pod.requests if is_resized else None
+    room = spec.containers, spec.initContainers, spec.resources, spec.overhead, pod.requests if is_resized else None
+    return room, meta.labels, meta.deletionTimestamp is None

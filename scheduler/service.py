@@ -160,12 +160,7 @@ class SchedulerService:
             if old is None or not old.spec.nodeName:
                 # After a gap in the watch, an assumed pod may have ended already.
                 self._moved(queue.POD_GONE if new.is_terminal and has_changed else queue.POD_CAME)
-            # What may help others: other requests after a resize, its end, new labels.
-            elif (
-                has_changed
-                or old.metadata.labels != new.metadata.labels
-                or (old.metadata.deletionTimestamp is None) != (new.metadata.deletionTimestamp is None)
-            ):
+            elif has_changed:  # what may help others: other requests after a resize, its end, new labels
                 self._moved(queue.POD_GONE)
         elif new.spec.schedulerName in self._profiles:
             if new.is_terminal or new.metadata.deletionTimestamp is not None:

@@ -95,9 +95,7 @@ class NodeTable:
             self.column(self.allocatable, resource)[row] = amounts.get(resource, 0)
         labels = node.metadata.labels
         for key in {*labels, *self.labels}:
-            column = self.labels.get(key)
-            if column is None:
-                column = self.labels[key] = np.full(self.size, ABSENT, dtype=np.int64)
+            column = self.labels[key] = self.label(key)
             column[row] = self.values.number(labels[key]) if key in labels else ABSENT
         self.taint_sets[row] = self.taints.number(tuple(node.spec.taints))
         if len(self.values.words) + len(self.taints.words) > self._most_words:

@@ -1,6 +1,6 @@
 """A pod with the values that plugins need, computed once when it enters the queue or the cache."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from math import inf
@@ -105,8 +105,7 @@ class PodInfo:
             return []
         found: list[tuple[PodTerm, float | None]] = [(term, None) for term in required(affinity, anti=True)]
         found += [(term, HARD) for term in required(affinity, anti=False)]
-        found += [(term, weight) for weight, term in preferred(affinity, anti=False)]
-        found += [(term, -weight) for weight, term in preferred(affinity, anti=True)]
+        found += preferred(affinity)
         return [((weight, *self.term_key(term)), term, weight) for term, weight in found]
 
     def term_key(self, term: PodTerm) -> tuple[object, ...]:
@@ -125,7 +124,8 @@ def required(affinity: Affinity | None, anti: bool) -> Sequence[PodTerm]:
     return part.requiredDuringSchedulingIgnoredDuringExecution if part else ()
 
 
-def preferred(affinity: Affinity | None, anti: bool) -> list[tuple[float, PodTerm]]:
-    part = (affinity.podAntiAffinity if anti else affinity.podAffinity) if affinity else None
-    terms = part.preferredDuringSchedulingIgnoredDuringExecution if part else []
-    return [(float(t.weight), t.podAffinityTerm) for t in terms]
+def preferred(affinity: Affinity | None) -> Iterator[tuple[PodTerm, float]]:
+    """With their weights, which are negative for anti-affinity."""
+    for part, sign in ((affinity.podAffinity, 1.0), (affinity.podAntiAffinity, -1.0)) if affinity else ():
+        for one in part.preferredDuringSchedulingIgnoredDuringExecution if part else ():
+            yield one.podAffinityTerm, sign * one.weight

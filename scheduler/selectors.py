@@ -59,8 +59,9 @@ def term_mask(term: NodeSelectorTerm, table: NodeTable) -> Mask:
     mask = table.live.copy()
     for expression in term.matchExpressions:
         mask &= column_mask(expression, table)
-    for expression in term.matchFields:
-        mask &= name_mask(expression, table)
+    for expression in term.matchFields:  # `metadata.name` is the only field that node selectors support
+        named = table.named(expression.values)
+        mask &= ~named if expression.operator == "NotIn" else named
     return mask
 
 
@@ -79,11 +80,3 @@ def column_mask(expression: Requirement, table: NodeTable) -> Mask:
             present = set(map(int, column)) - {ABSENT}
             return np.isin(column, [n for n in present if holds(expression, {expression.key: table.values.words[n]})])
     return np.zeros(table.size, dtype=np.bool_)
-
-
-def name_mask(expression: Requirement, table: NodeTable) -> Mask:
-    """`metadata.name` is the only field that node selectors support."""
-    mask = np.zeros(table.size, dtype=np.bool_)
-    for name in table.rows.keys() & expression.values:
-        mask[table.rows[name]] = True
-    return ~mask if expression.operator == "NotIn" else mask

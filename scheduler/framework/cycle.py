@@ -4,7 +4,7 @@ Filters run in order, each for all nodes at once. Each node that is refused has 
 event say how many nodes have which. Among equal nodes the choice is random, as upstream means it.
 """
 
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Iterable
 from dataclasses import dataclass
 
@@ -46,7 +46,7 @@ def explained(pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nomina
     if len(table) == 0:
         return SchedulingDecision(None, "no nodes available to schedule pods", frozenset({"NodeName"}))
     mask = table.live.copy()
-    reasons: dict[str, Mask] = {}
+    reasons: Counter[str] = Counter()
     blocked: set[str] = set()
     for plugin in profile.filters:
         verdict = plugin.filter(pod, table)
@@ -55,14 +55,13 @@ def explained(pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nomina
             return SchedulingDecision(None, sentence, frozenset({plugin.name}))
         # Only the first filter that excludes a node gives a reason, as in upstream.
         for sentence, failed in verdict.reasons.items():
-            fresh = failed & mask
-            if fresh.any():
-                reasons[sentence] = reasons.get(sentence, np.zeros(table.size, dtype=np.bool_)) | fresh
+            if fresh := int(np.count_nonzero(failed & mask)):
+                reasons[sentence] += fresh
                 blocked.add(plugin.name)
         mask &= verdict.passing(table)
         if not mask.any():
             # As upstream: reasons sorted alphabetically, each with its number of nodes.
-            counted = ", ".join(sorted(f"{np.count_nonzero(found)} {text}" for text, found in reasons.items() if text))
+            counted = ", ".join(sorted(f"{nodes} {text}" for text, nodes in reasons.items() if text))
             message = f"0/{len(table)} nodes are available:{f' {counted}.' if counted else ''}"
             return SchedulingDecision(None, message, frozenset(blocked))
     return SchedulingDecision(choose(pod, table, mask, np.zeros(table.size), profile.scores, rng, nominated))

@@ -6,7 +6,6 @@ FailedScheduling event. A score returns a number from
 where upstream drops them, so that the same nodes are equal.
 """
 
-from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
@@ -24,8 +23,12 @@ class FilterResult:
     `everywhere` is a reason that concerns the pod itself (upstream: a PreFilter's refusal); then no node passes.
     """
 
-    reasons: Mapping[str, Mask] = field(default_factory=dict)
+    reasons: dict[str, Mask] = field(default_factory=dict)
     everywhere: str = ""
+
+    def add(self, reason: str, failed: Mask) -> None:
+        if failed.any():
+            self.reasons[reason] = self.reasons[reason] | failed if reason in self.reasons else failed
 
     def passing(self, table: NodeTable) -> Mask:
         mask = table.live & (not self.everywhere)

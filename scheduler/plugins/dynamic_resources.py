@@ -72,7 +72,7 @@ class DynamicResources:
                             raise Unusable(f"request {name}: device class {wanted.deviceClassName} does not exist")
         except (Unusable, devices.NotCreatedYet) as reason:
             return FilterResult(everywhere=str(reason))
-        reasons: dict[str, Mask] = {}
+        refused: dict[str, list[int]] = {}
         found: dict[str, list[list[Chosen]]] = {}
         classes, used, tries_left = self._state.classes, self._state.used, MAX_TRIES
         left = cache(partial(free_counters, used=used))
@@ -104,9 +104,9 @@ class DynamicResources:
                     return FilterResult(everywhere=str(error))
                 tries_left = max(0, min(tries_left, search.tries_left))
             if sentence:
-                reasons.setdefault(sentence, np.zeros(table.size, dtype=np.bool_))[row] = True
+                refused.setdefault(sentence, []).append(row)
         self._found = (pod.uid, found)
-        return FilterResult(reasons)
+        return FilterResult({sentence: table.mask(rows) for sentence, rows in refused.items()})
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         """Nodes that can fulfil requests with earlier alternatives are better."""

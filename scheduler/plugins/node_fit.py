@@ -57,18 +57,17 @@ class NodeResourcesFit:
 
     def filter(self, pod: PodInfo, table: NodeTable, freed: Callable[[str], Ints] | None = None) -> FilterResult:
         """`freed`: how much of a resource counts as free on each node, though it is in use."""
-        reasons: dict[str, Mask] = {}
+        result = FilterResult()
         for resource, amount in {**self._requests(pod), "pods": 1}.items():
             if amount == 0:
                 continue
             there = table.column(table.allocatable, resource)
             free = there - (table.pod_count if resource == "pods" else table.column(table.requested, resource))
             short = table.live & ((free + freed(resource) if freed else free) < amount)
-            if short.any() and self._is_provided(resource):
+            if self._is_provided(resource):
                 short = short & (there > 0)
-            if short.any():
-                reasons["Too many pods" if resource == "pods" else f"Insufficient {resource}"] = short
-        return FilterResult(reasons)
+            result.add("Too many pods" if resource == "pods" else f"Insufficient {resource}", short)
+        return result
 
     def large_enough(self, pod: PodInfo, table: NodeTable) -> Mask:
         """The nodes that would have room if they were empty."""

@@ -13,7 +13,7 @@ from scheduler.cache import Cache
 from scheduler.columns import NodeTable
 from scheduler.plugins import FilterResult
 from scheduler.pod_info import HARD, PodInfo, preferred, required
-from scheduler.tallies import Question
+from scheduler.tallies import PlacedTerm, Question
 from scheduler.views import PodTerm
 
 NamespaceLabels = Callable[[str], Mapping[str, str]]
@@ -56,25 +56,21 @@ class InterPodAffinity:
     name = "InterPodAffinity"
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        reasons: dict[str, Mask] = {}
+        result = FilterResult()
         affinity = pod.pod.spec.affinity
-        excluding = [wish for wish in self.cache.tallies.wishes.about(pod) if wish.weight is None]
+        excluding = [wish for wish in self._wishes_about(pod) if wish.weight is None]
         if affinity is None and not excluding:
-            return FilterResult()
-        missing = self._unattracted(pod, table)
-        against = np.zeros(table.size, dtype=np.bool_)
-        for term in required(affinity, anti=True):
-            against |= in_domains(table.places(term.topologyKey), self._counts([term], pod)[0]) > 0
-        repelled = np.zeros(table.size, dtype=np.bool_)
-        for wish in excluding:
-            if term_matches(wish.term, wish.owner, pod, self.labels_of):
-                repelled |= in_domains(table.places(wish.term.topologyKey), wish.counts) > 0
-        left = table.live.copy()  # a node has only the first of these reasons
-        for reason, failed in ((NOT_MATCHED, missing), (REPELLED, against), (REPELLED_BY_OTHERS, repelled)):
-            if (fresh := failed & left).any():
-                reasons[reason] = fresh
-                left &= ~failed
-        return FilterResult(reasons)
+            return result
+        result.add(NOT_MATCHED, table.live & self._unattracted(pod, table))
+        repelling = [(REPELLED, term, self._counts([term], pod)[0]) for term in required(affinity, anti=True)]
+        repelling += [(REPELLED_BY_OTHERS, wish.term, wish.counts) for wish in excluding]
+        for reason, term, counts in repelling:  # a node has only the first of its reasons
+            result.add(reason, result.passing(table) & (in_domains(table.places(term.topologyKey), counts) > 0))
+        return result
+
+    def _wishes_about(self, pod: PodInfo) -> list[PlacedTerm]:
+        likely = self.cache.tallies.wishes.about(pod)
+        return [wish for wish in likely if term_matches(wish.term, wish.owner, pod, self.labels_of)]
 
     def _unattracted(self, pod: PodInfo, table: NodeTable) -> Mask:
         terms = required(pod.pod.spec.affinity, anti=False)
@@ -98,20 +94,16 @@ class InterPodAffinity:
         return self.cache.counts(question)
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
-        total: Scores | None = None
-        for anti, sign in ((False, 1.0), (True, -1.0)):
-            for weight, term in preferred(pod.pod.spec.affinity, anti):
-                near = sign * weight * in_domains(table.places(term.topologyKey), self._counts([term], pod)[0])
-                total = near if total is None else total + near
-        if total is None and self.ignorePreferredTermsOfExistingPods:
+        weighted = [(weight, term, self._counts([term], pod)[0]) for term, weight in preferred(pod.pod.spec.affinity)]
+        if weighted or not self.ignorePreferredTermsOfExistingPods:
+            for wish in self._wishes_about(pod):
+                if weight := (self.hardPodAffinityWeight if wish.weight == HARD else wish.weight):
+                    weighted.append((weight, wish.term, wish.counts))
+        if not weighted:
             return None
-        for wish in self.cache.tallies.wishes.about(pod):
-            weight = self.hardPodAffinityWeight if wish.weight == HARD else wish.weight or 0.0
-            if weight and term_matches(wish.term, wish.owner, pod, self.labels_of):
-                near = weight * in_domains(table.places(wish.term.topologyKey), wish.counts)
-                total = near if total is None else total + near
-        if total is None:
-            return None
+        total = np.zeros(table.size)
+        for weight, term, counts in weighted:
+            total += weight * in_domains(table.places(term.topologyKey), counts)
         compared = total[feasible]
         low, high = float(compared.min(initial=np.inf)), float(compared.max(initial=-np.inf))
         return (total - low) * 100.0 // (high - low) if high > low else None

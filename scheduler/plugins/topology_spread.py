@@ -64,26 +64,21 @@ class PodTopologySpread:
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         hard = self._constraints(pod, "DoNotSchedule")
-        reasons: dict[str, Mask] = {}
-        left = table.live.copy()  # a node only has the reason of the first constraint that it fails
+        result = FilterResult()
         labelled = _labelled(hard, table)
-        for constraint in hard:
+        for constraint in hard:  # a node only has the reason of the first one that it fails
             places = table.places(constraint.topologyKey)
             eligible = _eligible(constraint, pod, table, labelled)
             selector = effective_selector(constraint, pod)
             least = constraint.minDomains
             too_few = least is not None and np.count_nonzero(np.bincount(places[eligible])[1:]) < least
             own = 1.0 if selectors.matches(selector, pod.pod.metadata.labels) else 0.0
-            verdicts = [(UNLABELLED, places == 0)]
+            result.add(UNLABELLED, result.passing(table) & (places == 0))
             for by_row in self._counts(selector, pod):
                 counts = in_domains(places, by_row * eligible)
                 fewest = 0.0 if too_few or not eligible.any() else float(counts[eligible].min(initial=np.inf))
-                verdicts.append((UNEVEN, counts + own - fewest > constraint.maxSkew))
-            for reason, failed in verdicts:
-                if (fresh := failed & left).any():
-                    reasons[reason] = reasons.get(reason, np.zeros(table.size, dtype=np.bool_)) | fresh
-                    left &= ~fresh
-        return FilterResult(reasons)
+                result.add(UNEVEN, result.passing(table) & (counts + own - fewest > constraint.maxSkew))
+        return result
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         """Nodes without one of the labels have 0; by the system's defaults they only have no costs there."""

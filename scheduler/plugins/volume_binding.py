@@ -77,7 +77,7 @@ class VolumeBinding:
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         if not pod.claims:
             return FilterResult()
-        reasons: dict[str, Mask] = {}
+        result = FilterResult()
         claims: list[volumes.Claim] = []
         for key in pod.claims:
             claim = self._storage.claims.get(key)
@@ -91,20 +91,20 @@ class VolumeBinding:
             if claim.is_bound:
                 volume = self._storage.volumes.get(claim.spec.volumeName)
                 if volume is None:
-                    _add(reasons, NO_SUCH_VOLUME, table.live.copy())
+                    result.add(NO_SUCH_VOLUME, table.live.copy())
                 else:
-                    _add(reasons, CONFLICT, table.live & ~selectors.selector_mask(_required(volume), table))
+                    result.add(CONFLICT, table.live & ~selectors.selector_mask(_required(volume), table))
             elif not waits or claim.spec.volumeName:  # the binder looks after a volume asked for by name
                 return FilterResult(everywhere=UNBOUND)
         supplies, served = self._supplies(pod, table), table.live
         self._filtered = pod, supplies
         for one in supplies:
             served = served & one.served
-        _add(reasons, NOTHING_TO_BIND, table.live & ~served)
+        result.add(NOTHING_TO_BIND, table.live & ~served)
         for one in supplies:
             if one.free is not None:
-                _add(reasons, NO_ROOM, served & ~table.mask([*one.present, *one.free]))
-        return FilterResult(reasons)
+                result.add(NO_ROOM, served & ~table.mask([*one.present, *one.free]))
+        return result
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         """Nodes are better the smaller the part of the free storage is that the pod's new volumes take (KEP-4049).
@@ -221,8 +221,3 @@ def _refusal(pod: PodInfo, key: str, claim: volumes.Claim | None) -> str:
 
 def _required(volume: volumes.Volume) -> NodeSelector | None:
     return volume.spec.nodeAffinity.required if volume.spec.nodeAffinity is not None else None
-
-
-def _add(reasons: dict[str, Mask], sentence: str, mask: Mask) -> None:
-    if mask.any():
-        reasons[sentence] = reasons[sentence] | mask if sentence in reasons else mask

@@ -5,9 +5,9 @@ attached. VolumeZone: a volume whose labels name a zone or region is used there.
 from collections import Counter
 from collections.abc import Mapping
 
-from kinds.podspec.node_matching import Requirement
+from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement
 from scheduler import selectors
-from scheduler.arrays import Mask, np
+from scheduler.arrays import np
 from scheduler.cache import Cache
 from scheduler.columns import NodeTable
 from scheduler.plugins import FilterResult
@@ -45,13 +45,10 @@ class NodeVolumeLimits:
         wanted = self._volumes(pod)
         if not wanted:
             return FilterResult()
-        reasons: dict[str, Mask] = {}
+        result = FilterResult()
         for driver in set(wanted.values()):
             if (present := self._storage.nodes_with(driver)) is not None:
-                lacking = table.live.copy()
-                for node in present & table.rows.keys():
-                    lacking[table.rows[node]] = False
-                reasons[f"{driver} CSI driver is not installed on the node"] = lacking
+                result.add(f"{driver} CSI driver is not installed on the node", table.live & ~table.named(present))
         full = np.zeros(table.size, dtype=np.bool_)
         for node, row in table.rows.items():
             if (limits := self._storage.limits.get(node, {})).keys().isdisjoint(wanted.values()):
@@ -59,7 +56,8 @@ class NodeVolumeLimits:
             # Most nodes are so far from their limits that their volumes need not be told apart.
             most = len(wanted) + self._cache.claims_on.get(node, 0) + len(self._storage.attached(node))
             full[row] = most > min(limits.values()) and self._is_full(node, limits, wanted)
-        return FilterResult({name: mask for name, mask in {**reasons, TOO_MANY: full}.items() if mask.any()})
+        result.add(TOO_MANY, full)
+        return result
 
     def _is_full(self, node: str, limits: Mapping[str, int], wanted: Mapping[str, str]) -> bool:
         present: dict[str, str] = {}
@@ -116,11 +114,8 @@ class VolumeZone:
                 mask |= without & selectors.column_mask(Requirement(LABELS[label], "In", values), table)
             fitting &= mask
         # Nodes without any such label belong to a cluster without zones.
-        known = np.zeros(table.size, dtype=np.bool_)
-        for label in LABELS:
-            known |= selectors.column_mask(Requirement(label, "Exists"), table)
-        elsewhere = table.live & known & ~fitting
-        return FilterResult({ELSEWHERE: elsewhere}) if elsewhere.any() else FilterResult()
+        known = NodeSelector([NodeSelectorTerm([Requirement(label, "Exists")]) for label in LABELS])
+        return FilterResult({ELSEWHERE: selectors.selector_mask(known, table) & ~fitting})
 
     def _places(self, key: str) -> list[tuple[str, list[str]]]:
         claim = self._storage.claims.get(key)

@@ -45,9 +45,7 @@ class PodInfo:
         None if more matters than the node: volumes, devices, host ports.
         """
         spec = self.pod.spec
-        if any("/" in resource for resource in self.requests):
-            return None
-        if self.claims or spec.resourceClaims or self.host_ports:
+        if self.claims or spec.resourceClaims or self.host_ports or any("/" in one for one in self.requests):
             return None
         affinity = spec.affinity.nodeAffinity if spec.affinity is not None else None
         return msgspec.json.encode(
@@ -101,7 +99,7 @@ class PodInfo:
         A term without a weight always excludes other pods.
         """
         affinity = self.pod.spec.affinity
-        if affinity is None or (affinity.podAffinity is None and affinity.podAntiAffinity is None):
+        if affinity is None:
             return []
         found: list[tuple[PodTerm, float | None]] = [(term, None) for term in required(affinity, anti=True)]
         found += [(term, HARD) for term in required(affinity, anti=False)]

@@ -33,7 +33,7 @@ from bench.played import followed, make_namespace, make_nodes, now
 from kubeclient.rest import MERGE, RestClient
 from solo.fates import Pod
 
-CONNECTIONS = 200
+CONNECTIONS, CENTILES = 200, (50, 99, 100)
 #: The machine that `--slower` simulates has so many.
 CORES = 2
 LEASE_SECONDS = 10.0
@@ -232,7 +232,7 @@ async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slow
             task.cancel()
     took, ms = took / slower, 1000 / slower
     found = [
-        f"{what:24}{len(t) / took:8.0f}/s{t[len(t) // 2] * ms:9.0f} ms{t[len(t) * 99 // 100] * ms:9.0f} ms"
+        f"{what:24}{len(t) / took:8.0f}/s" + "".join(f"{t[(len(t) * n - 1) // 100] * ms:9.0f} ms" for n in CENTILES)
         for what, t in times.items()
     ]
     found += [f"{name:24}{(after[name] - before[name]) / took * 100:8.0f} %{memory[name]:10.0f} MB" for name in after]
@@ -255,7 +255,7 @@ def main() -> None:
         with started(upstream, patience, serving=workers) as plane:
             plane.start_scheduler()
             who = f"{nodes} nodes, {'upstream' if upstream else 'ours'}"
-            print(f"\n{who:27}rate      median  99th centile;  CPU and memory of services", flush=True)
+            print(f"\n{who:27}rate      median        99 %     longest;  CPU and memory of services", flush=True)
             lines = uvloop.run(measure(plane, nodes, given.pods_per_node, given.seconds, given.slower, given.proxies))
             print(*lines, sep="\n", flush=True)
         release()

@@ -192,37 +192,33 @@ class WatchHub:
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
-        self._groups: dict[Hashable, tuple[WatchGroup, Hint | None]] = {}
+        self._groups: dict[Hashable, tuple[WatchGroup, Hint | None, str]] = {}
         #: Groups without a hint.
         self._open: set[WatchGroup] = set()
-        #: By the label or field of the hint, and by its value.
-        self._hinted: dict[tuple[str, str], dict[str, set[WatchGroup]]] = {}
+        #: By the label or field of the hint, then by its value and the view's namespace: many have the same names.
+        self._hinted: dict[tuple[str, str], dict[tuple[str | None, str], set[WatchGroup]]] = {}
         self._stop: Callable[[], None] | None = None
         cache.resets.append(self.close)
 
     def join(
-        self, view: Hashable, make: Callable[[], WatchGroup], watcher: Watcher, hint: Hint | None = None
+        self, view: Hashable, make: Callable[[], WatchGroup], watcher: Watcher, hint: Hint | None = None, only: str = ""
     ) -> WatchGroup:
         """The caller must not await anything between reading the cache (`since`, `within`) and this call, or it loses
         changes.
 
-        `hint` is a value that every entry of the view has.
+        `hint` is a value that every entry of the view has, and `only` their namespace ("": any).
         """
-        found = self._groups.get(view)
-        if found is None:
-            found = self._groups[view] = (make(), hint)
-            self._places(hint).add(found[0])
+        if view not in self._groups:
+            hint = hint or (("field", "metadata.namespace", only) if only else None)
+            places = self._hinted.setdefault(hint[:2], {}).setdefault((hint[2], only), set()) if hint else self._open
+            places.add(group := make())
+            self._groups[view] = group, hint, only
         if self._stop is None:
             self._stop = self._cache.listen(self._hear)
-        found[0].watchers.add(watcher)
-        watcher.group = found[0].watchers
-        return found[0]
-
-    def _places(self, hint: Hint | None) -> set[WatchGroup]:
-        if hint is None:
-            return self._open
-        kind, name, value = hint
-        return self._hinted.setdefault((kind, name), {}).setdefault(value, set())
+        group = self._groups[view][0]
+        group.watchers.add(watcher)
+        watcher.group = group.watchers
+        return group
 
     def _hear(self, change: Change) -> None:
         for group in self._open:
@@ -231,23 +227,26 @@ class WatchHub:
         for (kind, name), groups in self._hinted.items():
             value = entry.hinted(kind, name)
             before = value if previous is None else previous.hinted(kind, name)
-            for one in (value,) if before == value else (value, before):
-                for group in groups.get(one, ()) if one is not None else ():
+            namespace = entry.summary.namespace
+            for place in {(value, ""), (value, namespace), (before, ""), (before, namespace)}:
+                for group in groups.get(place, ()):
                     group.hear(change)
 
     def leave(self, view: Hashable, watcher: Watcher) -> None:
         found = self._groups.get(view)
         if found is None:
             return
-        group, hint = found
+        group, hint, only = found
         group.watchers.discard(watcher)
         if group.watchers:
             return
         del self._groups[view]
-        self._places(hint).discard(group)
-        if hint is not None and not self._places(hint):
-            about = self._hinted[hint[:2]]
-            del about[hint[2]]
+        self._open.discard(group)
+        if hint is not None:
+            about, place = self._hinted[hint[:2]], (hint[2], only)
+            about[place].remove(group)
+            if not about[place]:
+                del about[place]
             if not about:
                 del self._hinted[hint[:2]]
         if not self._groups:
@@ -261,7 +260,7 @@ class WatchHub:
     def close(self, complete: int = 0) -> None:
         """Ends all watches. Without the revision up to which they are `complete`, clients may have to list again."""
         self._silence()
-        for group, _ in self._groups.values():
+        for group, *_ in self._groups.values():
             for watcher in group.watchers:
                 watcher.close(complete)
         self._groups.clear()
@@ -270,7 +269,7 @@ class WatchHub:
 
     @property
     def watchers(self) -> int:
-        return sum(len(group.watchers) for group, _ in list(self._groups.values()))
+        return sum(len(group.watchers) for group, *_ in list(self._groups.values()))
 
 
 #: After a watcher has been sent events, it waits for the next tick before the next batch.

@@ -76,8 +76,7 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         return (not namespace or entry.namespace == namespace) and (matches is None or matches(entry))
 
     make = partial(WatchGroup, sees, renderer.event, not namespace and matches is None, after, shown)
-    hint = chosen.hint or (("field", "metadata.namespace", namespace) if namespace else None)
-    group = hub.join(view, make, watcher, hint)
+    group = hub.join(view, make, watcher, chosen.hint, namespace)
     stream = WatchStream(core, exchange, cache, watcher, renderer, timeout, options.bookmarks, after, packed)
     core.traffic.opened(watcher, exchange)
     try:

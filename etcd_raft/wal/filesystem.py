@@ -7,6 +7,7 @@ import contextlib
 import ctypes
 import errno
 import os
+from concurrent.futures import ThreadPoolExecutor
 from typing import Protocol
 
 #: sync_file_range(2), which Python does not offer and some C libraries lack, and SYNC_FILE_RANGE_WRITE.
@@ -79,6 +80,7 @@ class DiskFileSystem:
     def __init__(self, syncs: bool = True) -> None:
         """Without `syncs`, what was written survives a crash of the process, but not one of the machine."""
         self._syncs = syncs
+        self._closer = ThreadPoolExecutor(1, thread_name_prefix="remove")
 
     def make_directory(self, path: str) -> None:
         missing = []
@@ -125,7 +127,14 @@ class DiskFileSystem:
         os.rename(old, new)
 
     def remove(self, path: str) -> None:
-        os.unlink(path)
+        """The name goes at once, the data a little later: whoever lets go of a file last waits until the kernel has
+        freed it, half a second for a gigabyte, and all writes would wait behind the log's thread.
+        """
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            os.unlink(path)
+        finally:
+            self._closer.submit(os.close, descriptor)
 
     def sync_directory(self, path: str) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -28,13 +28,13 @@ class Bed:
         self.tried = 0
         self._revision = 1
 
-    def watch(self, hint: Hint | None) -> Watcher:
+    def watch(self, hint: Hint | None, namespace: str = "") -> Watcher:
         def matches(entry: CacheEntry) -> bool:
             self.tried += 1
             return hint is None or entry.hinted(hint[0], hint[1]) == hint[2]
 
         watcher = Watcher()
-        self.hub.join(hint, lambda: WatchGroup(matches, render), watcher, hint)
+        self.hub.join(namespace or hint, lambda: WatchGroup(matches, render), watcher, hint, namespace)
         return watcher
 
     def write(self, name: str, namespace: str = "a", **labels: str) -> None:
@@ -111,3 +111,13 @@ def test_a_change_that_one_view_cannot_show_ends_only_its_watches() -> None:
     usual = bed.watch(None)
     bed.write("x")
     assert (odd.closed, usual.closed, usual.take()) == (True, False, b"ADDED x; ")
+
+
+def test_the_same_selector_in_a_thousand_namespaces_costs_as_little_as_in_one() -> None:
+    bed, hint = Bed(), ("label", "app", "web")
+    watchers, everywhere = [bed.watch(hint, f"n{number}") for number in range(MANY)], bed.watch(hint)
+    bed.hub.leave("n8", watchers[8])
+    bed.write("x", "n7", app="web")
+    bed.write("x", "n7", app="other")
+    assert bed.tried < 10
+    assert watchers[7].take() == everywhere.take() == b"ADDED x; DELETED x; "

@@ -166,5 +166,5 @@ def _counted(pod: PodInfo) -> tuple[object, ...]:
     meta, spec = pod.pod.metadata, pod.pod.spec
     # While a pod is resized, what it still has counts, too. For all others, a new status costs no addition.
     is_resized = spec.resources is not None or pod.pod.status.containerStatuses
-    room = spec.containers, spec.initContainers, spec.resources, spec.overhead, pod.requests if is_resized else None
-    return room, meta.labels, meta.deletionTimestamp is None
+    room = spec.containers, spec.initContainers, spec.resources, spec.overhead
+    return room, (pod.requests, pod.weighed) if is_resized else None, meta.labels, meta.deletionTimestamp is None

@@ -4,7 +4,7 @@ from collections.abc import Set
 from functools import reduce
 from operator import and_, or_
 
-from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, holds
+from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Requirement, holds, term_matches
 from kubeclient.views import LabelSelector
 from scheduler.arrays import Mask, np
 from scheduler.columns import ABSENT, NodeTable
@@ -29,10 +29,12 @@ def selects_node(selector: NodeSelector | None, table: NodeTable, node: str) -> 
 
 def term_rows(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
     """As `term_mask`, for storage: each node may have its own, so columns would take the number of nodes squared."""
-    wanted = term.matchExpressions
-    if not wanted or term.matchFields or not all(one.operator == "In" and one.values for one in wanted):
+    wanted = [one for one in term.matchExpressions if one.operator == "In" and one.values]
+    if not wanted:
         return set(map(int, np.flatnonzero(term_mask(term, table))))
-    return reduce(and_, [reduce(or_, [table.labelled(one.key, value) for value in one.values]) for one in wanted])
+    rows = reduce(and_, [reduce(or_, [table.labelled(one.key, value) for value in one.values]) for one in wanted])
+    is_all = len(wanted) == len(term.matchExpressions) and not term.matchFields
+    return rows if is_all else {row for row in rows if term_matches(term, table.names[row], table.labels_of(row))}
 
 
 def labels_rows(selector: LabelSelector, table: NodeTable) -> Set[int]:

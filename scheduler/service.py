@@ -49,6 +49,8 @@ SLI_SECONDS = Durations(
     tuple(0.01 * 2**power for power in range(20)),
 )
 
+#: While no more pods wait, each is told its reasons anew whenever it is tried, as by upstream.
+FEW_PODS = 32
 #: At most so many bindings are being written, each on its own connection; more would only wait in the apiserver. When
 #: this number is reached, BATCH of them must end before the next decision. So each service works on several pods at a
 #: time, and is not woken for every single one. Reports and evictions have their own limits, and hold up no decision.
@@ -247,6 +249,8 @@ class SchedulerService:
     def _has_no_news(self, waiting: Waiting, now: float) -> bool:
         """Whether a pod was told lately that it only lacks room, and a refusal would have nothing to take from it."""
         pod, told = waiting.pod, waiting.explained_at
+        if len(self.queue.waiting) <= FEW_PODS or all(c.reason != "Unschedulable" for c in pod.pod.status.conditions):
+            return False
         is_recent = self._nodes_changed_at < told and now < told + queue.UNSCHEDULABLE_SECONDS
         is_nominated = pod.uid in self.cache.nominated or pod.pod.status.nominatedNodeName
         holds = is_nominated or self._device_state.made_for(pod.uid)

@@ -130,11 +130,10 @@ class DiskFileSystem:
         """The name goes at once, the data a little later: whoever lets go of a file last waits until the kernel has
         freed it, half a second for a gigabyte, and all writes would wait behind the log's thread.
         """
-        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-        try:
+        with contextlib.ExitStack() as later:
+            with contextlib.suppress(OSError):  # what cannot be opened can still be removed
+                later.callback(self._closer.submit, os.close, os.open(path, os.O_RDONLY | os.O_CLOEXEC))
             os.unlink(path)
-        finally:
-            self._closer.submit(os.close, descriptor)
 
     def sync_directory(self, path: str) -> None:
         descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import contextlib
 import os
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from pathlib import Path
 
 import pytest
 from hypothesis import given, settings
@@ -282,3 +286,19 @@ def test_what_a_start_has_found_survives_a_power_cut(killed_at: str) -> None:
             log.append(None, [entry(2)])
         disk.crash(seeded(seed))
         assert len(WriteAheadLog.open(disk, "/wal", 1024)[1].entries) == 2
+
+
+def test_who_removes_a_file_does_not_wait_until_it_is_freed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    closed: Future[tuple[int, int]] = Future()
+
+    def close(descriptor: int, really: Callable[[int], None] = os.close) -> None:
+        closed.set_result((os.fstat(descriptor).st_nlink, threading.get_ident()))
+        really(descriptor)
+
+    (old := tmp_path / "old.snap").write_bytes(b"x")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "close", close)
+        DiskFileSystem().remove(str(old))
+    assert not old.exists()
+    names, thread = closed.result(30)
+    assert (names, thread == threading.get_ident()) == (0, False)

@@ -2,7 +2,9 @@
 
 import asyncio
 from typing import Any
+from unittest.mock import AsyncMock
 
+import msgspec
 import pytest
 
 from kubeclient.agreements.volumes import (
@@ -17,7 +19,7 @@ from kubeclient.agreements.volumes import (
     StorageClass,
     Volume,
 )
-from scheduler import preemption
+from scheduler import preemption, service
 from scheduler.plugins.pods_near import InterPodAffinity
 from scheduler.plugins.volume_binding import NO_PROVISIONER, VolumeBinding
 from scheduler.pod_info import PodInfo
@@ -183,6 +185,10 @@ async def refused(world: World, seconds: float = 11.0) -> list[str]:
     while (waiting := world.service.queue.pop(world.clock.monotonic())) is not None:
         await world.service.schedule(waiting)
     await world.settle()
+    for one in world.service.queue.waiting.values():  # as the watch would
+        if (pod := one.pod.pod).metadata.name in world.cluster.conditions:
+            status = {"conditions": [{"type": "PodScheduled", "status": "False", "reason": "Unschedulable"}]}
+            world.service.on_pod(pod, msgspec.structs.replace(pod, status=msgspec.convert(status, type(pod.status))))
     return [name for name, reason, _ in world.cluster.events if reason == "FailedScheduling"]
 
 
@@ -191,6 +197,52 @@ def shown(world: World, name: str, cpu: str, **spec: Any) -> Pod:
     return pod
 
 
+@pytest.fixture
+def crowded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(service, "FEW_PODS", 0)
+
+
+@pytest.mark.parametrize(("waiting", "is_written", "again"), [(3, True, 3), (40, False, 40), (40, True, 0)])
+async def test_pods_are_told_again_unless_many_wait_and_know_why(waiting: int, is_written: bool, again: int) -> None:
+    world = cluster(1)
+    if not is_written:
+        world.cluster.mark_unschedulable = AsyncMock(side_effect=ConnectionError)  # type: ignore[method-assign]
+    small = shown(world, "small", "1", node="n0")
+    for number in range(waiting):
+        shown(world, f"p{number}", "5")
+    await refused(world)
+    world.service.on_pod(small, None)
+    assert len(await refused(world)) == again
+
+
+def test_a_resized_pod_takes_along_all_that_it_counted() -> None:
+    def resized(has: str) -> PodInfo:
+        first, wanted, had = ({"name": "a", "resources": {"requests": {"cpu": cpu}}} for cpu in ("1", "500m", has))
+        spec = {"nodeName": "n0", "initContainers": [first | {"name": "i"}], "containers": [wanted, {"name": "b"}]}
+        pod = {"metadata": {"name": "r", "uid": "r"}, "spec": spec, "status": {"containerStatuses": [had]}}
+        return PodInfo(msgspec.convert(pod, Pod))
+
+    cache = cluster(1).service.cache
+    cache.set_pod(resized("1"))
+    cache.set_pod(resized("500m"))
+    cache.remove_pod("r")
+    assert not cache.table.weighed["cpu"].any()
+
+
+def test_local_volumes_with_a_further_requirement_cost_in_proportion() -> None:
+    def cost(count: int) -> int:
+        world = cluster(count)
+        for node in world.service.cache.table.rows:
+            both = on(node)["matchExpressions"] + on("n0", operator="NotIn")["matchExpressions"]
+            add_volume(world, node, {"matchExpressions": both})
+        plugin, table = VolumeBinding(Storage(world.informers)), world.service.cache.table
+        assert list(plugin.filter(PodInfo(claimed(world, "data")), table).passing(table))[:2] == [False, True]
+        return decision_cost(world)
+
+    assert cost(256) < 4.1 * cost(64)
+
+
+@pytest.mark.usefixtures("crowded")
 async def test_the_room_of_a_deleted_pod_goes_to_one_and_the_others_are_not_decided_again() -> None:
     world = cluster(1)
     world.service.on_node(None, make_node("empty", unschedulable=True))
@@ -206,6 +258,7 @@ async def test_the_room_of_a_deleted_pod_goes_to_one_and_the_others_are_not_deci
     assert await refused(world) == ["b", "c"]
 
 
+@pytest.mark.usefixtures("crowded")
 async def test_a_pod_is_decided_again_once_preemption_would_make_enough_room() -> None:
     world = cluster(1)
     equals = [shown(world, name, "1", node="n0", priority=5) for name in "ab"]

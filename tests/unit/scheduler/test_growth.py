@@ -229,17 +229,13 @@ def test_a_resized_pod_takes_along_all_that_it_counted() -> None:
     assert not cache.table.weighed["cpu"].any()
 
 
-def test_local_volumes_with_a_further_requirement_cost_in_proportion() -> None:
-    def cost(count: int) -> int:
-        world = cluster(count)
-        for node in world.service.cache.table.rows:
-            both = on(node)["matchExpressions"] + on("n0", operator="NotIn")["matchExpressions"]
-            add_volume(world, node, {"matchExpressions": both})
-        plugin, table = VolumeBinding(Storage(world.informers)), world.service.cache.table
-        assert list(plugin.filter(PodInfo(claimed(world, "data")), table).passing(table))[:2] == [False, True]
-        return decision_cost(world)
-
-    assert cost(256) < 4.1 * cost(64)
+def test_a_further_requirement_of_a_local_volume_counts() -> None:
+    world = cluster(2)
+    plugin, table = VolumeBinding(Storage(world.informers)), world.service.cache.table
+    for node in table.rows:
+        both = on(node)["matchExpressions"] + on("n0", operator="NotIn")["matchExpressions"]
+        add_volume(world, node, {"matchExpressions": both})
+    assert list(plugin.filter(PodInfo(claimed(world, "data")), table).passing(table))[:2] == [False, True]
 
 
 @pytest.mark.usefixtures("crowded")

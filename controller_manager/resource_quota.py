@@ -4,7 +4,8 @@ what is free again (upstream's pkg/controller/resourcequota).
 - A count follows at once when an object of a limited kind is deleted; when a pod ends, is resized or leaves a scope;
   when a Service's type changes, or a claim's size or class; and when the limits in a quota's status are not those that
   it wants. New objects cause no count: admission has charged them.
-- New limits get a second count, for what was let in during the first. It only adds, so that it undoes no charge.
+- A count that a charge has overtaken is written with caution: it takes off only what counted objects have freed since.
+  So is a second count after new limits, for what was let in during the first. Neither undoes a charge.
 - All are counted again at intervals.
 """
 
@@ -17,7 +18,7 @@ from weakref import WeakSet
 import msgspec
 
 from apimachinery import Obj
-from apimachinery.errors import StatusError, tolerate
+from apimachinery.errors import StatusError, modified, tolerate
 from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
 from controller_manager.views import Pod, ResourceQuota, Service
@@ -35,8 +36,20 @@ RECOUNT_SECONDS = 30.0
 RECOUNT_PODS_SECONDS = 300.0
 #: After a count of at least so many objects, a quota rests for so long for each: deletions then share a count.
 MANY, REST_SECONDS = 500, 0.0002
-#: The usage of objects by the hash of their JSON.
-Usages = dict[int, Amounts]
+#: So often a cautious write is tried before all is counted again.
+ATTEMPTS = 10
+#: The uid and usage of objects by the hash of their JSON.
+Usages = dict[int, tuple[str, Amounts]]
+
+
+class _Count(msgspec.Struct):
+    """A quota's last count. Only objects that have changed since are judged again."""
+
+    at: float = 0.0
+    spec: Obj | None = None
+    usages: Usages = {}
+    #: What counted objects no longer use, and the status still includes.
+    freed: Amounts = {}
 
 
 class _Items(msgspec.Struct):
@@ -57,8 +70,7 @@ class ResourceQuotaController(Syncer):
         self._followed = WeakSet[Informer[Any]]()
         #: The uids of pods whose containers have changed. Each later change may tell that they use less now.
         self._changed: set[str] = set()
-        #: By quota, of its last count: the time, its spec and the objects. Only changed ones are judged again.
-        self._counted: dict[str, tuple[float, Obj | None, Usages]] = {}
+        self._counted: dict[str, _Count] = {}
         self._enqueue: Callable[[str], None] = lambda key: None
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -100,13 +112,13 @@ class ResourceQuotaController(Syncer):
             self._changed.add(new.metadata.uid)
         return new.is_terminal != old.is_terminal or new.metadata.uid in self._changed
 
-    async def sync(self, key: str, now: float, only_adds: bool = False) -> float | None:
+    async def sync(self, key: str, now: float, is_second: bool = False) -> float | None:
         if (found := self._quotas.get(key)) is None:
             self._counted.pop(key, None)
             return None
-        then, spec, known = self._counted.get(key, (0.0, None, {}))
-        may_rest = len(known) >= MANY and not only_adds and found.status.hard == found.spec.hard
-        if may_rest and then <= now < (rested := then + len(known) * REST_SECONDS):
+        last = self._counted.get(key, _Count())
+        may_rest = len(last.usages) >= MANY and not is_second and found.status.hard == found.spec.hard
+        if may_rest and last.at <= now < (rested := last.at + len(last.usages) * REST_SECONDS):
             return rested - now
         namespace, path = found.metadata.namespace, found.metadata.path(self._quotas.path)
         stored = await self._client.get(path)
@@ -116,7 +128,7 @@ class ResourceQuotaController(Syncer):
             listed = [one for one in await discovery.resources(self._client) if _count_name(one) in custom]
             kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=r.namespaced) for r in listed]
         used: Amounts = {name: quota.ZERO for name in hard}
-        known, usages = known if spec == stored.get("spec") else {}, Usages()
+        last, usages = last if last.spec == stored.get("spec") else _Count(), Usages()
         refusals: dict[str, StatusError] = {}
         for info in kinds:
             if (informer := self._informers.collected.get(info.path(), self._informers.at(info.path()))) is not None:
@@ -132,26 +144,48 @@ class ResourceQuotaController(Syncer):
             for number, raw in enumerate(items, 1):
                 # The usage of a deleted pod ends with its grace period, so the time is part of its state.
                 mark = hash((info.group_resource, text := bytes(raw), b'"deletionTimestamp"' in text and now))
-                if (usage := known.get(mark)) is None:
-                    usage = usage_of(stored, info, msgspec.json.decode(text), now, quota.ALONE)
-                usages[mark] = usage
-                add(used, usage)
+                if (known := last.usages.get(mark)) is None:
+                    item = msgspec.json.decode(text)
+                    known = item["metadata"].get("uid", ""), usage_of(stored, info, item, now, quota.ALONE)
+                usages[mark] = known
+                add(used, known[1])
                 if number % SLICE == 0:
                     await asyncio.sleep(0)
-        self._counted[key] = now, stored.get("spec"), usages
-        limits = {name: canonical(amount) for name, amount in hard.items()}
-        before = (stored.get("status") or {}).get("used") or {}
-        least = amounts(before) if only_adds else {}
-        told = {name: str(max(one, least.get(name, one))) for name, one in used.items() if name not in refusals}
-        status = {"hard": limits, "used": told | {name: before[name] for name in refusals if name in before}}
-        if stored.get("status") != status:
-            # Written with the resourceVersion that was read, so that a charge by admission in between is not lost.
-            await self._client.replace(f"{path}/status", {**stored, "status": status})
+        used = {name: one for name, one in used.items() if name not in refusals}
+        # No rest after a refusal: it would pass for a success, and the delay between attempts would never grow.
+        count = self._counted[key] = _Count(0.0 if refusals else now, stored.get("spec"), usages)
+        freed = _freed(last, usages, used)
+        is_overtaken = not await self._write(path, stored, used, freed if is_second else None)
+        if is_overtaken and not await self._give_back(path, stored, used, freed):
+            count.freed = freed
         if refusals:
             raise next(iter(refusals.values()))
-        if not only_adds and ((stored.get("status") or {}).get("hard") or {}) != limits:
-            return await self.sync(key, now, only_adds=True)
+        if not is_second and amounts((stored.get("status") or {}).get("hard")) != amounts(hard):
+            await self.sync(key, now, is_second=True)
+        if is_overtaken:  # only a count without a charge in between frees the room of objects that none has seen
+            raise modified("resourcequotas", "", found.metadata.name)
         return RECOUNT_PODS_SECONDS if all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
+
+    async def _give_back(self, path: str, counted: Obj, used: Amounts, freed: Amounts) -> bool:
+        """Reads and writes without a count in between, which leaves admission little time to come first."""
+        for _ in range(ATTEMPTS):
+            stored = await self._client.get(path)
+            if stored.get("spec") == counted.get("spec") and await self._write(path, stored, used, freed):
+                return True
+        return False
+
+    async def _write(self, path: str, stored: Obj, used: Amounts, freed: Amounts | None) -> bool:
+        """False if the quota has changed since it was read. With `freed`, the usage falls by no more than that."""
+        hard, before = (stored.get("spec") or {}).get("hard") or {}, (stored.get("status") or {}).get("used") or {}
+        least = {} if freed is None else _less(amounts(before), freed)
+        told = {name: before[name] for name in hard if name in before}  # stays if its kind could not be listed
+        told |= {name: str(max(one, least.get(name, one))) for name, one in used.items()}
+        status = {"hard": {name: canonical(amount) for name, amount in hard.items()}, "used": told}
+        with tolerate(409):
+            if stored.get("status") != status:
+                await self._client.replace(f"{path}/status", {**stored, "status": status})
+            return True
+        return False
 
     async def _count_devices(
         self, stored: Obj, info: ResourceInfo, claims: list[Obj], used: Amounts, now: float
@@ -169,6 +203,19 @@ class ResourceQuotaController(Syncer):
         with tolerate(404):
             return msgspec.json.decode(await self._client.get_bytes(path), type=_Items).items or ()
         return ()
+
+
+def _freed(last: _Count, usages: Usages, names: Iterable[str]) -> Amounts:
+    """What was still to be given back, and what the objects of the last count have stopped using."""
+    freed, present = dict(last.freed), dict(usages.values())
+    for mark in last.usages.keys() - usages.keys():
+        uid, usage = last.usages[mark]
+        add(freed, _less(usage, present.get(uid, {})))
+    return {name: freed[name] for name in names if name in freed}
+
+
+def _less(whole: Amounts, part: Amounts) -> Amounts:
+    return {name: max(one - part.get(name, quota.ZERO), quota.ZERO) for name, one in whole.items()}
 
 
 def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:

@@ -3,6 +3,7 @@
 import gc
 import json
 import weakref
+from contextlib import nullcontext
 from typing import Any
 from unittest.mock import Mock
 
@@ -347,3 +348,78 @@ async def test_of_many_pods_only_the_changed_are_judged_again(monkeypatch: pytes
     assert await used(31) == {"cpu": str(MANY - 1)}
     caches.put("/api/v1/resourcequotas", api.put(path, {**found, "spec": {"hard": {"pods": "900"}}}))
     assert await used(31) == {"pods": str(MANY - 1)}, "new limits end the rest"
+
+
+class Busy:
+    """A quota with three pods. Each of its next `charges` reads is followed by a charge without a pod."""
+
+    PATH = "/api/v1/namespaces/x/resourcequotas/q"
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.api, self.charges, caches = MemoryApi(), 0, Caches()
+        client, spec = self.api.client(), {"hard": {"pods": "900"}}
+        found = {"metadata": {"name": "q", "namespace": "x"}, "spec": spec, "status": {**spec, "used": {"pods": "3"}}}
+        caches.put("/api/v1/resourcequotas", self.api.put(self.PATH, found))
+        monkeypatch.setattr(client, "get", self._read)
+        monkeypatch.setattr(client, "replace", lambda path, body, real=client.replace: real(self.PATH, body))
+        self.client, self.controller = client, ResourceQuotaController(caches.informers, client)
+        for name in "abc":
+            self.put(name)
+
+    def put(self, name: str, **more: Any) -> None:
+        self.api.put(f"/api/v1/namespaces/x/pods/{name}", pod(name, uid=name, **more))
+
+    async def _read(self, path: str) -> dict[str, Any]:
+        found = self.api.objects[path]
+        if self.charges:
+            self.charges -= 1
+            used = {"pods": str(int(found["status"]["used"]["pods"]) + 1)}
+            self.api.put(path, {**found, "status": {**found["status"], "used": used}})
+        return found
+
+    async def used(self, charges: int) -> int:
+        self.charges = charges
+        with pytest.raises(StatusError, match="modified") if charges else nullcontext():  # so it is counted again
+            await self.controller.sync("x/q", NOW)
+        return int(self.api.objects[self.PATH]["status"]["used"]["pods"])
+
+
+async def test_a_count_that_charges_overtake_gives_room_back_once_and_keeps_them(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    busy = Busy(monkeypatch)
+    assert await busy.used(charges=0) == 3
+    busy.api.remove("/api/v1/namespaces/x/pods/a")
+    busy.put("b", labels={"changed": "but uses the same"})
+    assert await busy.used(charges=2) == 2 + 2
+    assert await busy.used(charges=1) == 2 + 3
+    busy.put("b", phase="Failed")
+    after_lost_writes = await busy.used(charges=100)
+    assert await busy.used(charges=1) == after_lost_writes + 1 - 1
+    assert await busy.used(charges=0) == 1
+
+
+async def test_new_limits_come_into_force_while_charges_go_on(monkeypatch: pytest.MonkeyPatch) -> None:
+    busy, spec = Busy(monkeypatch), {"hard": {"pods": "5", "cpu": "9"}}
+    busy.api.put(busy.PATH, {**busy.api.objects[busy.PATH], "spec": spec})
+    await busy.used(charges=1)
+    assert busy.api.objects[busy.PATH]["status"] == {**spec, "used": {"pods": "4", "cpu": "3"}}
+
+
+async def test_no_rest_hides_from_the_runner_that_a_kind_still_cannot_be_listed(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    busy = Busy(monkeypatch)
+    busy.api.put(busy.PATH, {**busy.api.objects[busy.PATH], "spec": {"hard": {"pods": "900", "secrets": "1"}}})
+    for number in range(MANY):
+        busy.put(str(number))
+
+    async def listed(path: str, real: Any = busy.client.get_bytes) -> Any:
+        if path.endswith("/secrets"):
+            raise StatusError(500, "InternalError", "no key")
+        return await real(path)
+
+    monkeypatch.setattr(busy.client, "get_bytes", listed)
+    for _ in range(2):
+        with pytest.raises(StatusError, match="no key"):
+            await busy.used(charges=0)

@@ -2,7 +2,7 @@
 (upstream's pkg/controller/nodeipam)."""
 
 import ipaddress
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
 
 from controller_manager.views import Node
@@ -30,19 +30,25 @@ class NodeIpamController(Controller):
         self._of_services = [_ends(cidr) for cidr in services.replace(",", " ").split()]
         self.followed = self._nodes = informers.of("/api/v1/nodes", Node)
         self._promised: dict[str, list[str]] = {}  # ranges by node, until the watch shows them
+        #: The ranges for the next nodes. None after any have become free, or were given by somebody else.
+        self._next: Iterator[tuple[str, ...]] | None = None
+        self._nodes.add_handler(self._on_node)
+
+    def _on_node(self, old: Node | None, new: Node | None) -> None:
+        if new is None or _ranges(new) != _ranges(old):
+            promised = self._promised.pop((new or old).metadata.name, [])  # type: ignore[union-attr]
+            if _ranges(old) or _ranges(new) != promised:
+                self._next = None
 
     def reconcile(self, key: str, now: float) -> Plan:
         node = self._nodes.get(key)
         if node is None or node.spec.podCIDR:
-            self._promised.pop(key, None)
             return NOTHING
-        cidrs = self._promised.get(key)
-        if cidrs is None:
-            others = [one.spec.podCIDRs or [one.spec.podCIDR] for one in self._nodes.values()]
-            known = {cidr for cidrs in (*others, *self._promised.values()) for cidr in cidrs if cidr}
-            taken = sorted([*map(_ends, known), *self._of_services])
-            cidrs = [cidr for one in self._networks for cidr in self._free(one, taken)]
-        if len(cidrs) < len(self._networks):
+        if self._next is None:
+            known = *map(_ranges, self._nodes.values()), *self._promised.values()
+            taken = sorted([*(_ends(cidr) for cidrs in known for cidr in cidrs), *self._of_services])
+            self._next = zip(*(self._free(one, taken) for one in self._networks), strict=False)
+        if not (cidrs := self._promised.get(key) or list(next(self._next, ()))):
             reference = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": key}
             text = f"Node {key} status is now: CIDRNotAvailable"
             return Plan([[Event(reference, "Normal", "CIDRNotAvailable", text)]], requeue_after=30.0)
@@ -50,17 +56,22 @@ class NodeIpamController(Controller):
         body = {"metadata": {"uid": node.metadata.uid}, "spec": {"podCIDR": cidrs[0], "podCIDRs": cidrs}}
         return Plan([[Patch(f"/api/v1/nodes/{key}", body, STRATEGIC)]])
 
-    def _free(self, network: Network, taken: Sequence[tuple[int, int, int]]) -> list[str]:
-        """The lowest free part; [] if there is none. Those of older nodes may be larger or smaller."""
+    def _free(self, network: Network, taken: Sequence[tuple[int, int, int]]) -> Iterator[str]:
+        """The free parts, the lowest first. Those of older nodes may be larger or smaller."""
         mask = self._masks[network.version]
-        size, first = 1 << (network.max_prefixlen - mask), int(network[0])
-        for version, begin, end in taken:
-            if version == network.version and first <= end and begin < first + size:
+        size, first, beyond = 1 << (network.max_prefixlen - mask), int(network[0]), int(network[-1]) + 1
+        for version, begin, end in (*taken, (network.version, beyond, beyond)):
+            if version == network.version and first <= end:
+                for start in range(first, min(begin, beyond) - size + 1, size):
+                    yield f"{type(network[0])(start)}/{mask}"
                 first = end // size * size + size
-        return [f"{type(network[0])(first)}/{mask}"] if first <= int(network[-1]) else []
 
 
-@lru_cache(maxsize=16384)  # each new node looks at those of all others
+def _ranges(node: Node | None) -> list[str]:
+    return (node.spec.podCIDRs or [node.spec.podCIDR]) if node is not None and node.spec.podCIDR else []
+
+
+@lru_cache(maxsize=16384)  # after a node has gone, the next looks at those of all others
 def _ends(cidr: str) -> tuple[int, int, int]:
     """IP version, first and last address."""
     found = ipaddress.ip_network(cidr, strict=False)

@@ -1,5 +1,7 @@
 """What an application costs the controllers does not depend on how many others there are."""
 
+from functools import partial
+
 import pytest
 
 from apimachinery.selectors import parse_labels
@@ -11,6 +13,7 @@ from controller_manager.endpointslice.mirroring import EndpointSliceMirroringCon
 from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.endpointslice.slices import MANAGED_BY, MANAGER, SERVICE_NAME
 from controller_manager.horizontalpodautoscaler.controller import Selectors
+from controller_manager.node.ipam import NodeIpamController
 from controller_manager.replicaset.controller import ReplicaSetController
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.volumes.claims import PersistentVolumeBinder
@@ -94,3 +97,20 @@ def test_claims_that_come_together_try_for_different_volumes_while_there_are_som
     keys.clear()
     caches.put(VOLUMES, {"metadata": {"name": "1"}, "spec": {"claimRef": {"namespace": "x", "name": "a"}}})
     assert keys == ["x/a", "1"]
+
+
+def test_a_new_node_gets_the_lowest_free_range_without_a_look_at_all_others() -> None:
+    caches = Caches()
+    controller = NodeIpamController(caches.informers, "10.0.0.0/16", {4: 24})
+
+    def join(name: str, **instead: str) -> object:
+        node = caches.put("/api/v1/nodes", {"metadata": {"name": name}})
+        spec = patches(controller.reconcile(name, NOW))[0].body["spec"]
+        caches.put("/api/v1/nodes", {**node, "spec": instead or spec})
+        controller.reconcile(name, NOW)
+        return spec["podCIDR"]
+
+    costs = [lines_run(partial(join, str(number))) for number in range(200)]
+    assert costs[-1] < costs[1] + 100
+    assert join("given by another", podCIDR="10.0.201.0/24") == "10.0.200.0/24"
+    assert [join("a"), join("b")] == ["10.0.200.0/24", "10.0.202.0/24"]

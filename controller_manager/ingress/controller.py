@@ -47,6 +47,8 @@ class IngressController(Controller):
         self._secrets.add_index("published", _published)
         self._pairs = Pairs()
         self._troubles = Troubles(self.name)
+        #: The Services that the last routes have asked for, also in vain. No others can change them.
+        self._asked = {PROXIES}
         #: Ingress -> what its events have said.
         self._said: dict[str, list[routing.Complaint]] = {}
 
@@ -56,9 +58,7 @@ class IngressController(Controller):
 
         self._ingresses.add_key_handler(enqueue, lambda one: [ALL])
         self._classes.add_key_handler(enqueue, lambda one: [ALL])
-        self._services.add_key_handler(
-            enqueue, lambda one: [ALL] if len(self._ingresses) or one.metadata.key == PROXIES else []
-        )
+        self._services.add_key_handler(enqueue, lambda one: [ALL] if one.metadata.key in self._asked else [])
         self._secrets.add_key_handler(enqueue, on_secret)
 
     async def prepare(self, key: str) -> None:
@@ -71,9 +71,13 @@ class IngressController(Controller):
             ours.add(nginx.CLASS)
         return {name: one for name, one in self._ingresses.items() if class_of(one) in ours}
 
+    def _service(self, key: str) -> Service | None:
+        self._asked.add(key)
+        return self._services.get(key)
+
     def reconcile(self, key: str, now: float) -> Plan:
-        served = self._served()
-        objects = Objects(self._services.get, self._secrets.get, self._pairs.chain_and_key)
+        served, self._asked = self._served(), {PROXIES}
+        objects = Objects(self._service, self._secrets.get, self._pairs.chain_and_key)
         outcomes = routing.route(served.values(), objects, self._since)
         self._pairs.forget_others()
         front = self._services.get(PROXIES)

@@ -559,3 +559,13 @@ def test_the_service_of_the_proxies_comes_back_if_only_a_gateway_needs_it() -> N
     site.drop(SERVICES, SERVICE)
     site.turn()
     assert SERVICE in site.all(SERVICES)
+
+
+def test_only_services_that_ingresses_name_cause_new_routes() -> None:
+    site = Site()
+    site.ingress("a", "foo.com", path("/", "late"))
+    site.turn()
+    site.service("other")
+    assert not site.keys
+    site.service("late")
+    assert site.routes("a") == {"foo.com": "late:http"}

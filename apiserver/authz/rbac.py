@@ -215,11 +215,20 @@ class Aggregator:
         self._troubles = Troubles("aggregate roles")
         self._roles = rbac_resource("clusterroles")
         self._changed = asyncio.Event()
+        #: Those of all aggregated roles; None until a pass has ended. Roles that match none of them change nothing.
+        self._selectors: list[selectors.Selector] | None = None
         objects.on_change(self._roles, self._note)
 
     def _note(self, old: Obj | None, new: Obj | None) -> None:
-        if old is None or new is None or _matters(old) != _matters(new):
+        if self._matters(old) != self._matters(new):
             self._changed.set()
+
+    def _matters(self, role: Obj | None) -> tuple[Any, ...]:
+        if role is None:
+            return ()
+        labels, rule = role["metadata"].get("labels"), role.get("aggregationRule")
+        takes_part = rule or self._selectors is None or any(one.matches(labels) for one in self._selectors)
+        return (labels, role.get("rules"), rule) if takes_part else ()
 
     async def run(self) -> None:
         """Runs for ever."""
@@ -236,14 +245,16 @@ class Aggregator:
 
     async def gather(self) -> None:
         """Updates all aggregated roles."""
-        roles = self._objects.list(self._roles)
+        roles, self._selectors, found = self._objects.list(self._roles), None, list[selectors.Selector]()
         for role in [one for one in roles if one.get("aggregationRule")]:
             name, rules = role["metadata"]["name"], None
             with self._troubles.of(name):
+                found += map(selectors.from_label_selector, role["aggregationRule"].get("clusterRoleSelectors") or ())
                 rules = gathered(role, roles)
             if rules is not None and rules != (role.get("rules") or []):
                 await self._write(name, rules)
             await asyncio.sleep(0)  # each looks at all roles, and requests must not wait for hundreds of them
+        self._selectors = found
 
     async def _write(self, name: str, rules: list[Obj]) -> None:
         def change(current: Obj) -> Obj | None:
@@ -271,7 +282,3 @@ def gathered(role: Obj, roles: Sequence[Obj]) -> list[Obj]:
                     yield from rules_of(other) if other.get("aggregationRule") else other.get("rules") or ()
 
     return list({orjson.dumps(rule, option=orjson.OPT_SORT_KEYS): rule for rule in rules_of(role)}.values())
-
-
-def _matters(role: Obj) -> tuple[Any, ...]:
-    return role["metadata"].get("labels"), role.get("rules"), role.get("aggregationRule")

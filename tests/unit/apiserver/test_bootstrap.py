@@ -2,6 +2,7 @@
 
 import asyncio
 from pathlib import Path
+from typing import Any
 
 import pytest
 
@@ -203,3 +204,22 @@ async def test_requests_are_served_while_many_roles_are_aggregated() -> None:
         await asyncio.sleep(0)
     await task
     assert turns >= 10
+
+
+@pytest.mark.parametrize(
+    ("name", "role", "matters"),
+    [
+        ("apart", {"metadata": {"labels": {"app": "x"}}}, False),
+        ("selected", {"metadata": {"labels": {f"{RBAC}/aggregate-to-view": "true"}}}, True),
+        ("system:aggregate-to-view", {}, True),  # it loses its label
+        ("selecting", {"aggregationRule": {"clusterRoleSelectors": [{}]}}, True),
+    ],
+)
+async def test_only_roles_that_take_part_have_all_gathered_again(
+    objects: MemoryObjects, name: str, role: dict[str, Any], matters: bool
+) -> None:
+    aggregator = Aggregator(objects, objects.clock)
+    await aggregator.gather()
+    aggregator._changed.clear()
+    objects.put("clusterroles", name, group=RBAC, **role)
+    assert aggregator._changed.is_set() is matters

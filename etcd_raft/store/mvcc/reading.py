@@ -1,9 +1,8 @@
 """Answers range requests: selects the records and encodes the response."""
 
 import heapq
-from collections.abc import Callable, Sequence
-from itertools import chain, islice
-from operator import attrgetter
+from collections.abc import Callable, Iterator, Sequence
+from itertools import islice, repeat
 from typing import Any, Final, NamedTuple
 
 from component_base.varints import number
@@ -13,7 +12,6 @@ from etcd_raft.store.mvcc.wire import decode_kv, encode_kv
 from etcd_raft.store.refusals import refused
 from skiff_pb.etcd import rpc_pb2
 
-_KEY: Final = attrgetter("key")
 _NO_ORDER: Final = rpc_pb2.RangeRequest.NONE
 _DESCEND: Final = rpc_pb2.RangeRequest.DESCEND
 _BY_KEY: Final = rpc_pb2.RangeRequest.KEY
@@ -92,11 +90,10 @@ def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[Key
             first, last = space.span(start, end)
             count = last - first
     else:
-        past = _Past(space, start, end, revision, uncommitted or [])
-        count = past.count()
+        count, past = _past(space, start, end, revision, uncommitted or [])
         if request.count_only:
             return Selected((), number(b"\x20", count))
-        records = past.records(min(takes, count))  # `islice` refuses more than 63 bits
+        records = list(islice(past, min(takes or count, count)))  # `islice` refuses more than 63 bits
     if filters:
         records = [record for record in records if _passes(record, request)]
     if sorts:
@@ -107,31 +104,21 @@ def select(space: Keyspace, request: rpc_pb2.RangeRequest, uncommitted: list[Key
     return Selected(records, (b"\x18\x01" if more else b"") + number(b"\x20", count), request.keys_only)
 
 
-class _Past:
-    """A range at an older revision: the present state, with later changes reverted."""
-
-    def __init__(
-        self, space: Keyspace, start: bytes, end: bytes | None, revision: int, uncommitted: list[KeyRecord]
-    ) -> None:
-        self._space = space
-        self._bounds = space.span(start, end)
-        self._then: dict[bytes, KeyRecord | None] = {}
-        for change in chain(space.changes_since(revision), uncommitted):
-            if change.key not in self._then and in_range(change.key, start, end):
-                self._then[change.key] = space.at(change.key, revision)
-
-    def count(self) -> int:
-        first, last = self._bounds
-        present = sum(key in self._space.live for key in self._then)
-        return last - first - present + sum(record is not None for record in self._then.values())
-
-    def records(self, limit: int) -> list[KeyRecord]:
-        """The first `limit` records, or all."""
-        live, then = self._space.live, self._then
-        unchanged = (live[key] for key in self._space.order.islice(*self._bounds) if key not in then)
-        restored = sorted((record for record in then.values() if record is not None), key=_KEY)
-        merged = heapq.merge(unchanged, restored, key=_KEY) if restored else unchanged
-        return list(islice(merged, limit or None))
+def _past(
+    space: Keyspace, start: bytes, end: bytes | None, revision: int, uncommitted: list[KeyRecord]
+) -> tuple[int, Iterator[KeyRecord]]:
+    """A range at an older revision: how many records it had, and these, each looked up when it is taken."""
+    if end is None:
+        record = space.at(start, revision)
+        return (0, iter(())) if record is None else (1, iter((record,)))
+    # Only creations and deletions change which keys there are. Most of a cluster's history are updates.
+    later = space.history(revision + 1, space.revision) + uncommitted
+    turns = [change for change in later if change.version <= 1 and in_range(change.key, start, end)]
+    deleted = [change.key for change in turns if not change.version]
+    first, last = space.span(start, end)
+    keys = heapq.merge(space.order.islice(first, last), sorted({key for key in deleted if key not in space.live}))
+    created = len(turns) - len(deleted)
+    return last - first - created + len(deleted), filter(None, map(space.at, keys, repeat(revision)))
 
 
 def _passes(record: KeyRecord, request: rpc_pb2.RangeRequest) -> bool:

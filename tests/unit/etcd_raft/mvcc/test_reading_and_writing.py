@@ -176,3 +176,19 @@ def test_a_range_end_of_one_zero_byte_means_everything_from_the_key_on(client: S
         client.put(key)
     assert keys(client.range(b"b", b"\0")) == [b"b", b"\xff\xff"]
     assert client.delete(b"b", b"\0").deleted == 2
+
+
+def test_a_page_of_the_past_looks_up_only_its_own_keys(client: StoreClient) -> None:
+    asked: list[bytes] = []
+
+    class Noting(dict[bytes, Any]):
+        def get(self, key: bytes, default: Any = None) -> Any:
+            asked.append(key)
+            return super().get(key, default)
+
+    for number in range(200):
+        client.put(b"k%02d" % (number % 100), b"%d" % number)
+    client.delete(b"k00")
+    client.store.space.past = Noting(client.store.space.past)
+    page = client.range(b"k", b"l", revision=101, limit=2)
+    assert ([kv.value for kv in page.kvs], page.count, asked) == ([b"0", b"1"], 100, [b"k00", b"k01"])

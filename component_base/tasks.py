@@ -120,9 +120,9 @@ async def keep_up(work: Callable[[], Awaitable[None]], name: str, clock: Clock) 
         delay = min(delay * 2, MAX_DELAY)
 
 
-async def wait_at_most(seconds: float, event: asyncio.Event, clock: Clock) -> None:
-    """Returns when `event` is set or the time is over."""
-    await first_of(clock.sleep(seconds), event.wait())
+async def wait_at_most(seconds: float | None, event: asyncio.Event, clock: Clock) -> None:
+    """Returns when `event` is set or the time is over; None is for ever."""
+    await (event.wait() if seconds is None else first_of(clock.sleep(seconds), event.wait()))
 
 
 async def clock_changed(clock: Clock) -> None:

@@ -88,10 +88,7 @@ class PolicyService:
                 is_removed = await self._remove_table()
                 self._release(len(self._waiting))
                 if not len(self._policies):
-                    if is_removed:
-                        await self._changed.wait()
-                    else:
-                        await wait_at_most(RETRY_SECONDS, self._changed, self._clock)
+                    await wait_at_most(None if is_removed else RETRY_SECONDS, self._changed, self._clock)
                     self._changed.clear()
 
     async def _permitted(self) -> None:

@@ -49,10 +49,8 @@ class HostPorts:
     async def run(self) -> None:
         """Runs for ever; sleeps while all requested ports are free."""
         while True:
-            if any(note != FREE for note in self._notes.values()):
-                await wait_at_most(PERIOD, self._wake, self._clock)
-            else:
-                await self._wake.wait()
+            are_free = all(note == FREE for note in self._notes.values())
+            await wait_at_most(None if are_free else PERIOD, self._wake, self._clock)
             self._wake.clear()
             await self._answer({port: note for port, note in self._notes.items() if note != FREE})
 

@@ -121,7 +121,7 @@ class StaticPods:
             registered = bool(self._node_uid())
             for pod in list(self._pods.values()) if registered else ():
                 await self._mirror(pod)
-            await (self._wake.wait() if registered else wait_at_most(UNREGISTERED_PERIOD, self._wake, self._clock))
+            await wait_at_most(None if registered else UNREGISTERED_PERIOD, self._wake, self._clock)
 
     def mirrors_changed(self) -> None:
         """Somebody may have deleted a mirror pod."""

@@ -94,10 +94,8 @@ class Alarm:
 
     async def wait(self) -> None:
         """Returns when the alarm rings, and resets it."""
-        if self._due is None:
-            await self._rung.wait()
-        elif not self._rung.is_set():
-            await wait_at_most(self._due - self._clock.now(), self._rung, self._clock)
+        if not self._rung.is_set():
+            await wait_at_most(None if self._due is None else self._due - self._clock.now(), self._rung, self._clock)
         self._rung.clear()
         self._due = None
 

@@ -176,10 +176,8 @@ class Drivers:
                         prepared = True
                     except failures() as error:
                         log.warning("cannot make this node's CSINode: %s", error)
-                    if await self._look(group) and prepared:
-                        await self._wake.wait()
-                    else:
-                        await wait_at_most(RETRY, self._wake, self._clock)
+                    is_done = await self._look(group) and prepared
+                    await wait_at_most(None if is_done else RETRY, self._wake, self._clock)
 
     async def _look(self, group: asyncio.TaskGroup) -> bool:
         """Compares the present sockets with the known ones. Returns False if it must try again."""
@@ -300,7 +298,5 @@ class VolumeLimits:
             for name in [name for name, at in due.items() if at <= now]:
                 due[name] = now + periods[name]
                 await self._drivers.ask_again(name)
-            if due:
-                await wait_at_most(min(due.values()) - self._clock.monotonic(), self._news, self._clock)
-            else:
-                await self._news.wait()
+            seconds = min(due.values()) - self._clock.monotonic() if due else None
+            await wait_at_most(seconds, self._news, self._clock)

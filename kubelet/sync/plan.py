@@ -50,13 +50,8 @@ def restarted_at(pod: Pod, seen: PodSeen) -> float:
     """When a container ended that restarts the whole pod; 0.0 if none has."""
     if not can_restart_all(pod):
         return 0.0
-    ends = [
-        attempt.finished_at
-        for container in pod.members
-        for attempt in seen.attempts(container.name)
-        if restarts_all(container, attempt)
-    ]
-    return max(ends, default=0.0)
+    attempts = ((container, one) for container in pod.members for one in seen.attempts(container.name))
+    return max((one.finished_at for container, one in attempts if restarts_all(container, one)), default=0.0)
 
 
 def is_outdated(attempt: ContainerSeen, since: float) -> bool:
@@ -131,36 +126,26 @@ def compute_pod_actions(
     pod: Pod, seen: PodSeen, *, now: float, backoff: Backoff, probed: Probed | None = None
 ) -> PodActions:
     probed = probed or Probed()
-    replace, attempt = _sandbox_verdict(pod, seen)
-    if replace:
-        return _plan_new_sandbox(pod, seen, attempt)
     sandbox = seen.sandbox
-    assert sandbox is not None
+    if sandbox is None or not _is_usable(pod, sandbox) or sum(one.ready for one in seen.sandboxes) > 1:
+        return _plan_new_sandbox(pod, seen, _next_attempt(sandbox))
     draft = _Draft(pod, seen, sandbox, now, backoff, probed, restarted_at(pod, seen))
     draft.end_outdated()
     draft.plan_ephemeral()
     is_over = draft.finished if draft.plan_init() else not draft.plan_containers()
     if is_over:
-        return PodActions(kill_pod=True, sandbox_id=sandbox.id, sandbox_attempt=attempt)
+        return PodActions(kill_pod=True, sandbox_id=sandbox.id, sandbox_attempt=sandbox.attempt)
     return PodActions(
         sandbox_id=sandbox.id,
-        sandbox_attempt=attempt,
+        sandbox_attempt=sandbox.attempt,
         kills=tuple(draft.kills),
         starts=tuple(draft.starts),
         waiting=draft.waiting,
     )
 
 
-def _sandbox_verdict(pod: Pod, seen: PodSeen) -> tuple[bool, int]:
-    """Whether a new sandbox is needed, and the attempt number of the one to use."""
-    latest = seen.sandbox
-    if latest is None:
-        return True, 0
-    network = pod.spec.hostNetwork
-    is_usable = latest.ready and latest.host_network == network and (network or latest.ips)
-    if not is_usable or sum(s.ready for s in seen.sandboxes) > 1:
-        return True, latest.attempt + 1
-    return False, latest.attempt
+def _is_usable(pod: Pod, sandbox: SandboxSeen) -> bool:
+    return sandbox.ready and sandbox.host_network == pod.spec.hostNetwork and bool(sandbox.host_network or sandbox.ips)
 
 
 def _plan_new_sandbox(pod: Pod, seen: PodSeen, attempt: int) -> PodActions:
@@ -170,9 +155,8 @@ def _plan_new_sandbox(pod: Pod, seen: PodSeen, attempt: int) -> PodActions:
     # All containers are done, or some have begun with policy Never: the pod needs no new sandbox.
     if not starts or (seen.containers and pod.spec.restartPolicy == "Never"):
         return PodActions(kill_pod=True)
-    inits = pod.spec.initContainers or []
-    if inits:
-        first = inits[0]
+    if pod.spec.initContainers:
+        first = pod.spec.initContainers[0]
         kind = "sidecar" if first.is_sidecar else "init"
         starts = [Start(first.name, _next_attempt(seen.latest(first.name)), kind)]
     return PodActions(kill_pod=kill, create_sandbox=True, sandbox_attempt=attempt, starts=tuple(starts))
@@ -184,7 +168,7 @@ def _is_over(pod: Pod, container: Container, last: ContainerSeen | None) -> bool
     return not should_restart(pod, container, last.exit_code if last.state == State.EXITED else 137)
 
 
-def _next_attempt(last: ContainerSeen | None) -> int:
+def _next_attempt(last: ContainerSeen | SandboxSeen | None) -> int:
     return 0 if last is None else last.attempt + 1
 
 
@@ -246,10 +230,8 @@ class _Draft:
             failed = last.state in (State.EXITED, State.UNKNOWN)
             if failed and not should_restart(self.pod, container, last.exit_code or 137):
                 self.finished = True
-            elif last.state == State.EXITED:
-                self._start_after_backoff(container, "init", last)
             elif last.state != State.RUNNING:
-                self._start_created_or_unknown(container, "init", last)
+                self._start_again(container, "init", last)
             return True
         return False
 
@@ -264,14 +246,10 @@ class _Draft:
             if message:
                 self.kills.append(Kill(last.id, container.name, message.replace("Container", "Init container"), cause))
                 self._start_after_backoff(container, "sidecar", last)
-                return False
-            if self._resized(container, "sidecar", last):
-                return False
-            return container.startupProbe is None or last.id in self.probed.started
-        elif last.state == State.EXITED:
-            self._start_after_backoff(container, "sidecar", last)
+            elif not self._resized(container, "sidecar", last):
+                return container.startupProbe is None or last.id in self.probed.started
         else:
-            self._start_created_or_unknown(container, "sidecar", last)
+            self._start_again(container, "sidecar", last)
         return False
 
     def plan_containers(self) -> int:
@@ -285,11 +263,8 @@ class _Draft:
                     self._start(container, "container", earlier)
             elif last.state == State.RUNNING:
                 keep += self._plan_running(container, last)
-            elif last.state == State.EXITED:
-                if should_restart(self.pod, container, last.exit_code):
-                    self._start_after_backoff(container, "container", last)
-            else:
-                self._start_created_or_unknown(container, "container", last)
+            elif last.state != State.EXITED or should_restart(self.pod, container, last.exit_code):
+                self._start_again(container, "container", last)
         return keep + len(self.starts) + len(self.waiting)
 
     def _plan_running(self, container: Container, last: ContainerSeen) -> int:
@@ -299,12 +274,10 @@ class _Draft:
             message, cause = f"Container {container.name} definition changed", ""
         if not message:
             return 0 if self._resized(container, "container", last) else 1
-        restart = changed or should_restart(self.pod, container, 137)
-        if restart:
+        if changed or should_restart(self.pod, container, 137):
             message += ", will be restarted"
-        self.kills.append(Kill(last.id, container.name, message, cause))
-        if restart:
             self._start_after_backoff(container, "container", last)
+        self.kills.append(Kill(last.id, container.name, message, cause))
         return 0
 
     def _resized(self, container: Container, kind: str, last: ContainerSeen) -> bool:
@@ -322,11 +295,12 @@ class _Draft:
             return f"Container {container.name} failed startup probe", "startup"
         return "", ""
 
-    def _start_created_or_unknown(self, container: Container, kind: str, last: ContainerSeen) -> None:
+    def _start_again(self, container: Container, kind: str, last: ContainerSeen) -> None:
         if last.state == State.UNKNOWN:
             message = f"Container is in unknown state, try killing it before restart: {container.name}"
             self.kills.append(Kill(last.id, container.name, message))
-        self._start(container, kind, last)
+        start = self._start_after_backoff if last.state == State.EXITED else self._start
+        start(container, kind, last)
 
     def _start(self, container: Container, kind: str, last: ContainerSeen | None) -> None:
         if last is not None and is_outdated(last, self.since) and restarts_all(container, last):

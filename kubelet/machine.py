@@ -2,7 +2,6 @@
 
 import os
 import platform
-import shutil
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -125,10 +124,8 @@ class Disk:
 
 def read_disk(folder: Path) -> Disk:
     """Reads the filesystem that contains the folder, or its nearest existing parent."""
-    folder = _existing(folder)
-    facts = os.statvfs(folder)
-    usage = shutil.disk_usage(folder)
-    return Disk(usage.total, usage.free, facts.f_files, facts.f_favail)
+    facts = os.statvfs(_existing(folder))
+    return Disk(facts.f_blocks * facts.f_frsize, facts.f_bavail * facts.f_frsize, facts.f_files, facts.f_favail)
 
 
 def other_disk(root: Path, places: Iterable[Path]) -> Path | None:

@@ -66,8 +66,7 @@ class CgroupTree:
         relative = path.strip("/")
         if self.version == 2:
             return [("", self.mount / relative)]
-        found = [(c, self.mount / c) for c in V1_CONTROLLERS if (self.mount / c).is_dir()]
-        return [(name, base / relative) for name, base in found]
+        return [(name, self.mount / name / relative) for name in V1_CONTROLLERS if (self.mount / name).is_dir()]
 
     def ensure(self, path: str, limits: PodCgroup) -> None:
         """Creates the cgroup in each hierarchy. If the kernel refuses a limit, that is only logged. All limits stay as

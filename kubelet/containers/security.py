@@ -1,5 +1,7 @@
 """Merges the securityContext of pod and container, and converts it to CRI."""
 
+from msgspec.structs import asdict
+
 from kubelet.containers.facts import ConfigError
 from kubelet.pod import Container, Pod, Profile, SecurityContext, SELinuxOptions
 from skiff_pb.cri import runtime_pb2 as cri
@@ -50,9 +52,7 @@ def seccomp(profile: Profile | None, root: str) -> cri.SecurityProfile:
 
 
 def _selinux(options: SELinuxOptions | None) -> cri.SELinuxOption | None:
-    if options is None:
-        return None
-    return cri.SELinuxOption(user=options.user, role=options.role, type=options.type, level=options.level)
+    return cri.SELinuxOption(**asdict(options)) if options is not None else None
 
 
 def supplemental_groups(pod: Pod) -> list[int]:

@@ -50,9 +50,8 @@ class AllowedSysctls:
         shared = {"Net": pod.spec.hostNetwork, "IPC": pod.spec.hostIPC}
         for sysctl in pod.spec.securityContext.sysctls or ():
             name = normalized(sysctl.name)
-            namespace = self.names.get(name) or next(
-                (space for beginning, space in self.beginnings.items() if name.startswith(beginning)), ""
-            )
+            by_beginning = (space for beginning, space in self.beginnings.items() if name.startswith(beginning))
+            namespace = self.names.get(name) or next(by_beginning, "")
             if not namespace:
                 return f'"{name}" not allowlisted'
             if shared[namespace]:

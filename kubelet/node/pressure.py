@@ -144,9 +144,7 @@ class DiskUse:
 
 def has_limits(pod: Pod) -> bool:
     """Whether the pod has any limit to check. Critical pods are exempt."""
-    if is_critical(pod):
-        return False
-    return bool(_sizes(pod)) or pod_total(pod, "limits").get(RESOURCE) is not None
+    return not is_critical(pod) and (bool(_sizes(pod)) or RESOURCE in pod_total(pod, "limits"))
 
 
 def complaint(pod: Pod, use: DiskUse, layers_apart: bool = False) -> tuple[str, str]:

@@ -69,10 +69,8 @@ async def send_get(
     action: HTTPGetAction, container: Container, pod_ip: str, *, agent: str, timeout: float | None = None
 ) -> ProbeResponse:
     """Returns the last answer; follows redirects only on the same host. Raises NoAnswer, or ValueError for the port."""
-    path = action.path if action.path.startswith("/") else f"/{action.path}"
     place = authority(action.host or pod_ip, resolve_port(action.port, container))
-    url = f"{(action.scheme or 'HTTP').lower()}://{place}"
-    url += path.partition("#")[0]
+    url = f"{(action.scheme or 'HTTP').lower()}://{place}/{action.path.removeprefix('/').partition('#')[0]}"
     fields = header_fields(action.httpHeaders or (), agent)
     given = next((value for name, value in fields if name == "Host"), "")
     fields = [field for field in fields if field[0] != "Host"]

@@ -80,9 +80,8 @@ class Prober:
             _stop(mine.pop(container_id), ProbeKind)
         for container in pod.lasting:
             last = seen.latest(container.name)
-            if last is None or last.state != State.RUNNING or last.id in mine:
-                continue
-            mine[last.id] = self._start(pod, container, last, ip)
+            if last is not None and last.state == State.RUNNING and last.id not in mine:
+                mine[last.id] = self._start(pod, container, last, ip)
 
     def stop_pod(self, uid: str, *, liveness_only: bool = False) -> None:
         mine = self._pods.get(uid, {}) if liveness_only else self._pods.pop(uid, {})

@@ -100,9 +100,7 @@ class Guard:
         verb = VERBS.get(scope["method"], "get")
         wanted = subresources(scope["path"])
         for subresource in wanted:
-            attributes = ResourceAttributes(
-                verb=verb, group="", version="v1", resource="nodes", subresource=subresource, name=self._node
-            )
+            attributes = ResourceAttributes(verb, "nodes", subresource, self._node)
             try:
                 if (await self._auth.authorize(user, attributes))[0]:
                     return None

@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterable
 from msgspec import structs
 
 from apimachinery import Obj
+from apimachinery.conditions import condition
 from apimachinery.quantity import ZERO
 from kinds.podspec.resources import amounts, together
 from kubelet.containers.resources import qos_class, resources_text
@@ -49,10 +50,7 @@ class Allocation:
 
     def has_completed(self, before: Obj, after: Obj) -> bool:
         """Whether a resize was under way at the time of the pod's last status, and is not in the next one."""
-        was, is_now = (
-            any(c["type"] == "PodResizeInProgress" for c in status.get("conditions") or ())
-            for status in (before, after)
-        )
+        was, is_now = (condition({"status": one}, "PodResizeInProgress") for one in (before, after))
         if is_now or not (was or self._granted):
             return False
         self._granted = False
@@ -172,8 +170,7 @@ def _told(pod: Pod) -> tuple[dict[str, Resources], Resources | None]:
         if entry["name"] in names and entry.get("resources") is not None
     }
     whole = pod.spec.resources
-    waits = any(condition["type"] == "PodResizePending" for condition in pod.status.get("conditions") or ())
-    if whole is None or not waits:
+    if whole is None or not condition({"status": pod.status}, "PodResizePending"):
         return members, whole
     tables, overhead = pod.status.get("resources") or {}, amounts(pod.spec.overhead)
 

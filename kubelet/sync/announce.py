@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -35,19 +36,12 @@ class PolicyAnnouncer:
             return False
         told = {**msgspec.to_builtins(pod), "status": {"podIPs": [{"ip": one} for one in addresses]}}
         request = msgspec.json.encode({**from_pod(told), "nodeName": self._node_name}) + b"\n"
-        reply: dict[str, Any] = {"error": "no answer"}
         end = self._clock.monotonic() + PATIENCE
-        while "policies" not in reply:
-            try:
-                async with asyncio.timeout(PATIENCE):
-                    reply = await _ask(self._path, request)
-            except (OSError, TimeoutError, msgspec.DecodeError) as error:
-                reply = {"error": str(error) or "no answer"}
-            if "policies" not in reply:
-                if self._clock.monotonic() >= end:
-                    why = f"kube_proxy does not confirm the pod's NetworkPolicies at {self._path}"
-                    raise Unanswered(f"{why}: {reply.get('error')}")
-                await self._clock.sleep(PAUSE)
+        while "policies" not in (reply := await _ask(self._path, request)):
+            if self._clock.monotonic() >= end:
+                why = f"kube_proxy does not confirm the pod's NetworkPolicies at {self._path}"
+                raise Unanswered(f"{why}: {reply.get('error')}")
+            await self._clock.sleep(PAUSE)
         self._done[sandbox_id] = None
         if len(self._done) > REMEMBERED:
             del self._done[next(iter(self._done))]
@@ -55,9 +49,11 @@ class PolicyAnnouncer:
 
 
 async def _ask(path: Path, request: bytes) -> dict[str, Any]:
-    reader, writer = await asyncio.open_unix_connection(path)
     try:
-        writer.write(request)
-        return msgspec.json.decode(await reader.readline(), type=dict[str, Any])
-    finally:
-        writer.close()
+        async with asyncio.timeout(PATIENCE):
+            reader, writer = await asyncio.open_unix_connection(path)
+            with closing(writer):
+                writer.write(request)
+                return msgspec.json.decode(await reader.readline(), type=dict[str, Any])
+    except (OSError, TimeoutError, msgspec.DecodeError) as error:
+        return {"error": str(error) or "no answer"}

@@ -105,13 +105,8 @@ class Executor:
             policies = not pod.spec.hostNetwork and await self._parts.announcer.announce(pod, sandbox_id, ips)
             if policies and actions.create_sandbox:
                 return None  # the next round reports the address first: other nodes need it for their rules
-            return Site(
-                sandbox_id,
-                config,
-                ips,
-                recursive_read_only=features.recursive_read_only_mounts,
-                decided_at=decided_at(pod, seen),
-            )
+            is_recursive = features.recursive_read_only_mounts
+            return Site(sandbox_id, config, ips, recursive_read_only=is_recursive, decided_at=decided_at(pod, seen))
         except ClaimError as failure:
             text = f"Failed to prepare dynamic resources: prepare dynamic resources: {failure}"
             self._parts.events.event(pod_reference(pod), WARNING, "FailedPrepareDynamicResources", text)

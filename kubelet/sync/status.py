@@ -157,9 +157,8 @@ def _add_readiness(given: StatusInputs, container: Container, kind: str, last: C
         return
     started = running and (container.startupProbe is None or last.id in given.probed.started)
     status["started"] = started
-    if kind == "ephemeral":
-        return
-    status["ready"] = started and (container.readinessProbe is None or last.id in given.probed.ready)
+    if kind != "ephemeral":
+        status["ready"] = started and (container.readinessProbe is None or last.id in given.probed.ready)
 
 
 def _resources(given: StatusInputs, container: Container, last: ContainerSeen) -> str:
@@ -232,8 +231,7 @@ def _terminated(given: StatusInputs, seen: ContainerSeen) -> Obj:
         "containerID": f"{given.runtime_name}://{seen.id}",
     }
     if seen.message:  # those of a pod's containers share 12 KiB
-        number = len(given.pod.members) + len(given.pod.spec.ephemeralContainers or ())
-        out["message"] = seen.message.encode()[: (12 << 10) // number].decode(errors="ignore")
+        out["message"] = seen.message.encode()[: (12 << 10) // len(given.pod.all_containers())].decode(errors="ignore")
     return out
 
 

@@ -60,7 +60,7 @@ class Stopper:
         """Raises RuntimeFailure. SIGTERM follows the preStop hook when `after` are set, or the grace period is over."""
         container = pod.container(seen.name)
         grace = grace_period(pod, container, cause, override)
-        reference = pod_reference(pod, container) if container is not None else pod_reference(pod)
+        reference = pod_reference(pod, container)
         self._events.event(reference, NORMAL, "Killing", message or f"Stopping container {seen.name}")
         began = self._clock.monotonic()
         handler = container.lifecycle.preStop if container is not None and container.lifecycle is not None else None

@@ -104,8 +104,7 @@ def bind_subpath(root: Path, relative: str, target: Path) -> None:
     try:
         wanted = os.fstat(descriptor)
         if target.exists():
-            have = target.stat()
-            if (have.st_dev, have.st_ino) == (wanted.st_dev, wanted.st_ino):
+            if os.path.samestat(target.stat(), wanted):
                 return
             if str(target) in mount_points(target):
                 unmount(str(target))

@@ -151,14 +151,13 @@ def cluster_ips_check(network: Network) -> tuple[str, ...]:
 
 
 def masquerading(network: Network) -> tuple[str, ...]:
-    rules: list[str] = []
+    rules = [
+        f"meta mark & {MARK} != 0 meta mark set meta mark xor {MARK}",
+        f"ct status dnat {network.family} saddr . {network.family} daddr @{HAIRPIN}",
+    ]
     if network.pod_cidr:
         multicast = "ff00::/8" if network.v6 else "224.0.0.0/4"
-        inside = ", ".join(c for c in (network.cluster_cidr or network.pod_cidr, multicast) if c)
+        inside = f"{network.cluster_cidr or network.pod_cidr}, {multicast}"
         outward = f'{network.family} daddr != {{ {inside} }} oifname != "{network.pod_bridge}"'
-        rules.append(f"{network.family} saddr {network.pod_cidr} {outward} masquerade fully-random")
-    return (
-        f"meta mark & {MARK} != 0 meta mark set meta mark xor {MARK} masquerade fully-random",
-        f"ct status dnat {network.family} saddr . {network.family} daddr @{HAIRPIN} masquerade fully-random",
-        *rules,
-    )
+        rules.append(f"{network.family} saddr {network.pod_cidr} {outward}")
+    return tuple(f"{rule} masquerade fully-random" for rule in rules)

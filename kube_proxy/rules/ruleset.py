@@ -109,18 +109,15 @@ def mark_outsiders(network: Network) -> tuple[str, ...]:
 
 def add_external(rules: Ruleset, service: ServicePort, is_served: bool, is_served_here: bool, network: Network) -> None:
     addresses = (*service.external_ips, *service.load_balancer_ips)
-    if not is_served:
-        for address in addresses:
-            rules.add(base.NO_ENDPOINT_IPS, address_key(address, service), f"goto {base.CHAIN_REJECT}")
-        if service.node_port:
-            rules.add(base.NO_ENDPOINT_NODE_PORTS, port_key(service), f"goto {base.CHAIN_REJECT}")
-        return
-    entry = chain_name("external", service.key)
-    rules.chains[entry] = external_rules(service, is_served_here, network)
+    entry = chain_name("external", service.key) if is_served else base.CHAIN_REJECT
+    if is_served:
+        rules.chains[entry] = external_rules(service, is_served_here, network)
     for address in addresses:
-        rules.add(map_of(address, service), address_key(address, service), f"goto {entry}")
+        where = map_of(address, service) if is_served else base.NO_ENDPOINT_IPS
+        rules.add(where, address_key(address, service), f"goto {entry}")
     if service.node_port:
-        rules.add(base.SERVICE_NODE_PORTS, port_key(service), f"goto {entry}")
+        where = base.SERVICE_NODE_PORTS if is_served else base.NO_ENDPOINT_NODE_PORTS
+        rules.add(where, port_key(service), f"goto {entry}")
 
 
 def add_firewall(rules: Ruleset, service: ServicePort, network: Network) -> None:
@@ -146,11 +143,8 @@ def external_rules(service: ServicePort, is_served_here: bool, network: Network)
 
 def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: Network) -> tuple[str, ...]:
     """First the endpoints of remembered clients, then a random one, all with equal probability."""
-    rules = []
-    if service.affinity_seconds:
-        for e in endpoints:
-            seen = affinity_set(service, e)
-            rules.append(f"{network.family} saddr @{seen} goto {endpoint_chain(service, e)}")
+    kept = endpoints if service.affinity_seconds else ()
+    rules = [f"{network.family} saddr @{affinity_set(service, e)} goto {endpoint_chain(service, e)}" for e in kept]
     if len(endpoints) == 1:
         rules.append(f"goto {endpoint_chain(service, endpoints[0])}")
     else:

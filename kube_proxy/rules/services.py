@@ -111,9 +111,8 @@ class ServiceRules:
             draft.drop_set(old_set)
 
     def _claim(self, where: str, key: str, name: str, verdict: str | None) -> None:
-        if where in _OWN:
-            winner = verdict
-        else:
+        winner = verdict
+        if where not in _OWN:
             claims = self._claims[where].setdefault(key, {})
             if verdict is None:
                 claims.pop(name, None)

@@ -43,8 +43,7 @@ class History:
 
 def template_patch(template: msgspec.Raw) -> dict[str, Any]:
     """Sorted like Go's maps: clients find the current revision by comparing bytes."""
-    found: dict[str, Any] = msgspec.json.decode(template)
-    patch = {"spec": {"template": {**found, "$patch": "replace"}}}
+    patch = {"spec": {"template": {**msgspec.json.decode(template), "$patch": "replace"}}}
     return json.loads(json.dumps(patch, sort_keys=True))
 
 

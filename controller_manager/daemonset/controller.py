@@ -81,9 +81,9 @@ class DaemonSetController(Controller):
         # Adopted pods count only when the watch shows the adoption; until then, create and delete nothing.
         wanted = Moves() if pod_claims else moves(view, places)
         wanted.delete += lost
-        done, again = self._actions(found, owner, wanted, past.hash, now)
+        done, again = self._actions(view, owner, wanted)
         if not pod_claims and not done and view.rolling:
-            done, _ = self._actions(found, owner, roll(view, places), past.hash, now)
+            done, _ = self._actions(view, owner, roll(view, places))
         used = {pod.metadata.labels.get(HASH_LABEL) for pod in pods}
         live = {one.metadata.name for one in past.old if one.metadata.labels.get(HASH_LABEL) in used}
         gone = history.outdated(past.old, live, found.spec.revisionHistoryLimit)
@@ -98,22 +98,18 @@ class DaemonSetController(Controller):
         for pod in pods:
             if not (pod.is_terminal and pod.metadata.deletionTimestamp):  # only a finalizer keeps it
                 by_node.setdefault(node_of(pod), []).append(pod)
-        places = []
-        for node in sorted(self._nodes.values(), key=lambda n: n.metadata.name):
-            wanted, may_stay = placement.fit(spec, node)
-            places.append(NodePods(node.metadata.name, wanted, may_stay, by_node.pop(node.metadata.name, [])))
+        nodes = sorted(self._nodes.items())
+        places = [NodePods(name, *placement.fit(spec, node), by_node.pop(name, [])) for name, node in nodes]
         lost = [p for rest in by_node.values() for p in rest if not p.spec.nodeName]
         return places, [pod for pod in lost if pod.metadata.deletionTimestamp is None]
 
-    def _actions(
-        self, found: DaemonSet, owner: OwnerKind, wanted: Moves, revision_hash: str, now: float
-    ) -> tuple[list[Action], float | None]:
-        path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
+    def _actions(self, view: DaemonRollout, owner: OwnerKind, wanted: Moves) -> tuple[list[Action], float | None]:
+        path = f"/api/v1/namespaces/{owner.meta.namespace}/pods"
         reference, gone = owner.event_reference(), owner.removes
         actions: list[Action] = []
         again: float | None = None
         for pod in wanted.ended:
-            wait = self._wait(found.metadata.uid, pod, now) if pod.status.phase == "Failed" else 0.0
+            wait = self._wait(owner.meta.uid, pod, view.now) if pod.status.phase == "Failed" else 0.0
             if wait > 0:
                 again = soonest(wait, again)
                 continue
@@ -124,9 +120,9 @@ class DaemonSetController(Controller):
             actions += [Event(reference, *told), Delete(pod.metadata.path(PODS), pod.metadata.uid, announce=gone)]
         going = wanted.delete[:BURST]
         actions += [Delete(pod.metadata.path(PODS), pod.metadata.uid, announce=gone) for pod in going]
-        template = placement.template_of(found) if wanted.create_on else {}
+        template = placement.template_of(view.found) if wanted.create_on else {}
         for node in wanted.create_on[:BURST]:
-            actions.append(Create(path, pod_for(found, owner, node, revision_hash, template), announce=owner.makes))
+            actions.append(Create(path, pod_for(view.found, owner, node, view.hash, template), announce=owner.makes))
         return actions, again
 
     def _wait(self, uid: str, pod: Pod, now: float) -> float:

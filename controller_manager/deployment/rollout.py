@@ -70,23 +70,22 @@ def proportional(deployment: Deployment, sets: Sequence[ReplicaSet]) -> dict[str
     ordered = sorted(active, key=lambda rs: rs.metadata.creationTimestamp or "", reverse=to_add > 0)
     ordered.sort(key=lambda rs: -rs.spec.replicas)
     sizes: dict[str, int] = {}
-    added = 0
+    left = to_add
     for rs in ordered:
-        share = fair_share(deployment, rs, allowed, to_add, added) if to_add else 0
+        share = fair_share(deployment, rs, allowed, to_add, left) if to_add else 0
         sizes[rs.metadata.name] = max(0, rs.spec.replicas + share)
-        added += share
+        left -= share
     if ordered and to_add:
         largest = ordered[0].metadata.name
-        sizes[largest] = max(0, sizes[largest] + to_add - added)
+        sizes[largest] = max(0, sizes[largest] + left)
     return sizes
 
 
-def fair_share(deployment: Deployment, rs: ReplicaSet, allowed: int, to_add: int, added: int) -> int:
+def fair_share(deployment: Deployment, rs: ReplicaSet, allowed: int, to_add: int, left: int) -> int:
     if deployment.spec.replicas == 0:
         return -rs.spec.replicas
     # If the annotation with the last size is missing, use the present number of replicas.
     noted = number_in(rs.metadata.annotations, MAXIMUM) or deployment.status.replicas
-    left = to_add - added
     if noted == 0 or left == 0:
         return 0
     share = half_away_from_zero(rs.spec.replicas * allowed / noted) - rs.spec.replicas

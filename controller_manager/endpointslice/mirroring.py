@@ -44,8 +44,7 @@ class EndpointSliceMirroringController(Controller):
         found, service = self._endpoints.get(key), self._services.get(key)
         path = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices"
         if found is None or service is None or not is_mirrored(found, service):
-            gone: list[Action] = [Delete(f"{path}/{s.metadata.name}", s.metadata.uid) for s in existing]
-            return Plan([gone])
+            return Plan([[Delete(f"{path}/{one.metadata.name}", one.metadata.uid) for one in existing]])
         wanted, invalid, left_out = wanted_of(found)
         meta = found.metadata
         labels = {**meta.labels, slices.SERVICE_NAME: meta.name, slices.MANAGED_BY: MANAGER}

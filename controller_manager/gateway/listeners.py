@@ -56,14 +56,9 @@ class ListenerState:
 
 
 def selects(wanted: FromNamespaces, owner: Gateway, namespace: str, labels: Labels) -> bool:
-    match wanted.where:
-        case "All":
-            return True
-        case "Same":
-            return namespace == owner.metadata.namespace
-        case "Selector":
-            return wanted.selector.matches(labels(namespace))
-    return False
+    if wanted.where == "Selector":
+        return wanted.selector.matches(labels(namespace))
+    return wanted.where == "All" or (wanted.where == "Same" and namespace == owner.metadata.namespace)
 
 
 def judge(gateway: Gateway, sets: Iterable[Gateway], references: References) -> list[ListenerState]:
@@ -164,13 +159,8 @@ def intersect(listener: str, hosts: Sequence[str]) -> list[str]:
     listener = listener.lower()
     if not hosts or not listener:
         return [host.lower() for host in hosts] or [listener]
-    found = []
-    for host in map(str.lower, hosts):
-        if covers(listener, host):
-            found.append(host)
-        elif covers(host, listener):
-            found.append(listener)
-    return list(dict.fromkeys(found))
+    related = (host for host in map(str.lower, hosts) if covers(listener, host) or covers(host, listener))
+    return list(dict.fromkeys(host if covers(listener, host) else listener for host in related))
 
 
 def covers(general: str, host: str) -> bool:

@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-import binascii
 import os
 import ssl
 from collections.abc import Iterable, Mapping
@@ -86,11 +85,11 @@ def _checked(certificate: str, private_key: str) -> str:
             raise ValueError(f"it has no {name}")
     try:
         chain = x509.load_pem_x509_certificates(base64.b64decode(certificate))
-    except (ValueError, binascii.Error) as error:
+    except ValueError as error:
         raise ValueError("tls.crt is no certificate in PEM format") from error
     try:
         key = load_key(base64.b64decode(private_key))
-    except (ValueError, TypeError, UnsupportedAlgorithm, binascii.Error) as error:
+    except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise ValueError("tls.key is no unencrypted private key in PEM format") from error
     if key.public_key() != chain[0].public_key():
         raise ValueError("tls.key does not belong to the first certificate of tls.crt")

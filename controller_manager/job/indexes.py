@@ -75,12 +75,8 @@ def to_remove(job: Job, active: Sequence[Pod]) -> list[Pod]:
 def met(policy: SuccessPolicy | None, succeeded: set[int]) -> str:
     """The message of the first rule that is fulfilled, "" if none is."""
     for number, rule in enumerate(policy.rules if policy else ()):
-        if rule.succeededIndexes is not None:
-            wanted = members(rule.succeededIndexes)
-            have = len(wanted & succeeded)
-            holds = have == len(wanted) or (rule.succeededCount is not None and have >= rule.succeededCount)
-        else:
-            holds = rule.succeededCount is not None and len(succeeded) >= rule.succeededCount
-        if holds:
+        wanted = members(rule.succeededIndexes) if rule.succeededIndexes is not None else None
+        have = succeeded if wanted is None else wanted & succeeded
+        if have == wanted or (rule.succeededCount is not None and len(have) >= rule.succeededCount):
             return f"Matched rules at index {number}"
     return ""

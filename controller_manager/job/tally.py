@@ -93,17 +93,15 @@ def ending(tally: Tally) -> Condition | None:
     decided = status.has("SuccessCriteriaMet") or status.has("FailureTarget")
     if decided is not None:
         return decided
-    if tally.job.spec.podFailurePolicy is not None:
+    if job.spec.podFailurePolicy is not None:
         for pod in tally.pods:
             if is_failed(job, pod) and (message := judge(job.spec.podFailurePolicy, pod).message):
                 return Condition("FailureTarget", "True", "PodFailurePolicy", message)
     if tally.failed > job.spec.backoffLimit or _restarted_too_often(tally):
-        message = "Job has reached the specified backoff limit"
-        return Condition("FailureTarget", "True", "BackoffLimitExceeded", message)
+        return Condition("FailureTarget", "True", "BackoffLimitExceeded", "Job has reached the specified backoff limit")
     left = deadline(job, tally.now)
     if left is not None and left <= 0:
-        message = "Job was active longer than specified deadline"
-        return Condition("FailureTarget", "True", "DeadlineExceeded", message)
+        return Condition("FailureTarget", "True", "DeadlineExceeded", "Job was active longer than specified deadline")
     return _ending_by_index(tally) if job.spec.indexed else None
 
 
@@ -127,8 +125,7 @@ def completed(tally: Tally) -> Condition | None:
     enough = tally.succeeded > 0 if wanted is None else tally.succeeded >= wanted
     if not enough or tally.active:
         return None
-    message = "Reached expected number of succeeded pods"
-    return Condition("SuccessCriteriaMet", "True", "CompletionsReached", message)
+    return Condition("SuccessCriteriaMet", "True", "CompletionsReached", "Reached expected number of succeeded pods")
 
 
 def deadline(job: Job, now: float) -> float | None:

@@ -100,13 +100,11 @@ class TokensController(Controller):
             left = timestamps.parse_or(secret.metadata.creationTimestamp, now) + PATIENCE_SECONDS - now
             if account is None and left > 0:
                 wait = max(wait, left)
-                continue
-            if account is None or not _belongs(secret, account):
+            elif account is None or not _belongs(secret, account):
                 batch.append(Delete(secret.metadata.path(SECRETS), secret.metadata.uid))
-                continue
-            has_one = True
-            if (fill := self._filled(secret, account.metadata)) is not None:
-                batch.append(fill)
+            else:
+                has_one = True
+                batch += self._filled(secret, account.metadata)
         present = {secret.metadata.name for secret in self._secrets.indexed("account", key)}
         if (gone := self._gone.pop(key, set()) - present) and account is not None:  # its `secrets` may name them
             lost = [{"$patch": "delete", "name": name} for name in sorted(gone)]
@@ -125,16 +123,16 @@ class TokensController(Controller):
         body = {**kind, "metadata": meta, "data": self._content(account, name)}
         return [Create(f"/api/v1/namespaces/{account.namespace}/secrets", body)]
 
-    def _filled(self, secret: Secret, account: Meta) -> Patch | None:
+    def _filled(self, secret: Secret, account: Meta) -> list[Action]:
         wanted = {"ca.crt", "namespace", "token"}
         current = secret.data.get("ca.crt") == self._root_ca and wanted <= secret.data.keys()
         if current and secret.metadata.annotations.get(ACCOUNT_UID) == account.uid:
-            return None
+            return []
         content = self._content(account, secret.metadata.name)
         if secret.data.get("token"):
             del content["token"]
         meta = {"uid": secret.metadata.uid, "annotations": {ACCOUNT_UID: account.uid}}
-        return Patch(secret.metadata.path(SECRETS), {"metadata": meta, "data": content}, MERGE)
+        return [Patch(secret.metadata.path(SECRETS), {"metadata": meta, "data": content}, MERGE)]
 
     def _content(self, account: Meta, secret_name: str) -> dict[str, str]:
         claims = {

@@ -14,7 +14,7 @@ from controller_manager.history import ControllerRevision
 from controller_manager.ownership import OwnerKind, by_controller, claim, enqueue_owners, nearby
 from controller_manager.statefulset import identity
 from controller_manager.statefulset.identity import StatefulSet
-from controller_manager.statefulset.rollout import MAX_NEW, Moves, StatefulRollout, moves, sorted_out, status
+from controller_manager.statefulset.rollout import MAX_NEW, Moves, StatefulRollout, moves, status
 from controller_manager.views import Pod, decoded, next_available
 from kubeclient.agreements.volumes import CLAIMS, Claim
 from kubeclient.informer import Informers
@@ -76,7 +76,7 @@ class StatefulSetController(Controller):
             return Plan([pod_claims, change])
         # Adopted pods count only when the watch shows the adoption.
         wanted = Moves() if pod_claims else moves(view, pods)
-        work = self._work(found, owner, wanted, pods)
+        work = self._work(found, owner, wanted)
         new = self._creations(view, owner, wanted, known.get(current), shown.currentReplicas)
         live = {current, past.name, *(identity.revision_of(pod) for pod in pods)}
         dead = [revision for revision in past.old if revision.metadata.name not in live]
@@ -113,14 +113,14 @@ class StatefulSetController(Controller):
             new[number] = [self._missing_claims(found, owner, number), [pod]]
         return [new.get(number, ()) for number in range(found.start, max(new, default=found.start) + 1)]
 
-    def _work(self, found: StatefulSet, owner: OwnerKind, wanted: Moves, pods: Sequence[Pod]) -> list[Sequence[Action]]:
+    def _work(self, found: StatefulSet, owner: OwnerKind, wanted: Moves) -> list[Sequence[Action]]:
         going = [(pod.metadata, _announce(owner, "delete", pod.metadata.name)) for pod in wanted.delete]
         deletes = [Delete(meta.path("/api/v1/pods"), meta.uid, announce=announce) for meta, announce in going]
         patches: list[Action] = []
         for meta in (pod.metadata for pod in wanted.identify):
             labels = identity.identity_labels(meta.name, identity.ordinal(found, meta) or 0)
             patches.append(Patch(meta.path("/api/v1/pods"), {"metadata": {"uid": meta.uid, "labels": labels}}, MERGE))
-        retained, updated = self._retained(found, owner, pods, wanted.retain)
+        retained, updated = self._retained(found, owner, wanted.retain)
         names = dict.fromkeys([*updated, *(pod.metadata.name for pod in wanted.identify)])
         texts = (f"Update Pod {name} in StatefulSet {owner.meta.name} successful" for name in names)
         done = [Event(owner.event_reference(), "Normal", "SuccessfulUpdate", text) for text in texts]
@@ -150,25 +150,23 @@ class StatefulSetController(Controller):
             made.append(Create(path, body, exists_is_fine=True, announce=announce))
         return made
 
-    def _retained(
-        self, found: StatefulSet, owner: OwnerKind, pods: Sequence[Pod], ready: Sequence[Pod]
-    ) -> tuple[list[Action], list[str]]:
+    def _retained(self, found: StatefulSet, owner: OwnerKind, ready: Sequence[Pod]) -> tuple[list[Action], list[str]]:
         """Changes of claims for the pods in `ready`, and the names of running pods that stay, but whose claims do."""
         actions: list[Action] = []
         updated: list[str] = []
         if found.spec.persistentVolumeClaimRetentionPolicy is None or not found.spec.volumeClaimTemplates:
             return actions, updated
-        _, condemned = sorted_out(found, pods)
         for pod in ready:
             number = identity.ordinal(found, pod.metadata) or 0
+            is_condemned = not found.start <= number < found.start + found.spec.replicas
             for name in identity.claim_names(found, number).values():
                 each = self._claims.get(f"{found.metadata.namespace}/{name}")
                 if each is None:
                     continue
-                patch = identity.retain(found, owner, pod, each, pod in condemned)
+                patch = identity.retain(found, owner, pod, each, is_condemned)
                 if patch is not None:
                     actions.append(patch)
-                    updated += [] if pod in condemned or pod.status.phase == "Pending" else [pod.metadata.name]
+                    updated += [] if is_condemned or pod.status.phase == "Pending" else [pod.metadata.name]
                 is_new = patch is not None or pod.status.phase == "Pending"
                 if is_new and identity.has_other_controller(found, owner, pod, each):
                     text = f"PersistentVolumeClaim {name} has a conflicting OwnerReference that acts as a manging"

@@ -144,6 +144,12 @@ class Pod(Struct, frozen=True, gc=False):
     spec: PodSpec = PodSpec()
     status: PodStatus = PodStatus()
 
+    def __post_init__(self) -> None:
+        if self.status.startTime:  # earlier states do not last
+            views.share(self.metadata, "labels", "annotations", "ownerReferences")
+            views.share(self.spec, "containers", "tolerations", "nodeSelector")
+            views.share(self.status, "conditions", "containerStatuses")
+
     @property
     def is_terminal(self) -> bool:
         return self.status.phase in ("Succeeded", "Failed")

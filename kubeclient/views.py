@@ -9,9 +9,10 @@ from collections.abc import Sequence
 from operator import attrgetter
 from typing import Any
 
-from msgspec import Struct
+from msgspec import Struct, json, structs
 
 from apimachinery import timestamps
+from component_base.free_memory import empty_at_rest
 from component_base.hosts import authority
 from kinds.podspec.node_matching import Requirement, holds
 
@@ -22,6 +23,19 @@ LABEL_HEADLESS = "service.kubernetes.io/headless"
 #: The annotation of endpoints that says which change they follow.
 TRIGGER_TIME = "endpoints.kubernetes.io/last-change-trigger-time"
 _is_controller = attrgetter("controller")
+#: So many values are remembered for `share`, each of at most so many bytes.
+MOST_SHARED, SHARED_BYTES = 4096, 4096
+_shared: dict[tuple[type, str, bytes], object] = {}
+empty_at_rest(_shared.clear)
+
+
+def share(view: Struct, *fields: str) -> None:
+    """Replaces the values of these fields by equal ones of recent views: replicas differ in little."""
+    if len(_shared) >= MOST_SHARED:
+        _shared.clear()
+    for name in fields:
+        if len(text := json.encode(value := getattr(view, name))) <= SHARED_BYTES:
+            structs.force_setattr(view, name, _shared.setdefault((type(view), name, text), value))
 
 
 class OwnerReference(Struct, frozen=True, omit_defaults=True, gc=False):

@@ -8,7 +8,7 @@ from msgspec import Struct, structs
 
 from kinds.podspec.node_matching import NodeSelector, NodeSelectorTerm, Taint, Toleration
 from kubeclient.agreements.devices import PodClaim, PodClaimStatus
-from kubeclient.views import BriefMeta, ClaimSource, Condition, LabelSelector
+from kubeclient.views import BriefMeta, ClaimSource, Condition, LabelSelector, share
 
 Requests = dict[str, str | int | float]
 
@@ -171,6 +171,10 @@ class Pod(Struct, frozen=True, gc=False):
             ]
             structs.force_setattr(status, "containerStatuses", tuple(left))
             structs.force_setattr(status, "initContainerStatuses", ())
+        if status.startTime:  # earlier states do not last
+            share(self.metadata, "labels", "ownerReferences")
+            share(spec, "containers", "tolerations", "affinity", "nodeSelector")
+            share(status, "conditions")
 
     @property
     def key(self) -> str:

@@ -112,11 +112,13 @@ class Indexer:
         self._plain = msgspec.json.Decoder(Plain) if kind.is_read_when_asked else None
         self._fields_of = self.fields  # one object for all summaries
         self._tables: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}
+        self._words: dict[str, str] = {}
         empty_at_rest(self._forget)
         self.selectable = frozenset((*NAMES, *extra, *(() if extra else self._names(view))))
 
     def _forget(self) -> None:
         self._tables.clear()
+        self._words.clear()
 
     def _names(self, view: type[Struct]) -> tuple[str, ...]:
         if self._read is no_fields:
@@ -145,8 +147,9 @@ class Indexer:
         found = self._tables.get(key)
         if found is None:
             if len(self._tables) >= MOST_SHARED:
-                self._tables.clear()
-            found = self._tables[key] = table
+                self._forget()
+            # Each pod has its own address, but the phase, account and scheduler of many others.
+            found = self._tables[key] = {name: self._words.setdefault(value, value) for name, value in key}
         return found
 
 

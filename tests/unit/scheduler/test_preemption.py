@@ -17,9 +17,9 @@ from scheduler.views import Budget, BudgetSpec, Pod, PodStatus
 from tests.unit.scheduler.worlds import MemoryStorage, NoDevices, make_node, make_pod
 
 
-def placed(name: str, priority: int, cpu: str = "1", started: int = 0, app: str = "") -> Pod:
+def placed(name: str, priority: int, cpu: str = "1", started: int = 0, **labels: str) -> Pod:
     """`name` begins with the name of its node; the pod started `started` seconds after others."""
-    pod = make_pod(name, cpu=cpu, node=name[0], priority=priority, labels={"app": app} if app else {})
+    pod = make_pod(name, cpu=cpu, node=name[0], priority=priority, labels=labels)
     start = f"2026-01-01T00:00:{started:02}Z"
     return msgspec.structs.replace(pod, status=msgspec.structs.replace(pod.status, startTime=start))
 
@@ -83,10 +83,8 @@ def test_pods_go_whose_budget_allows_it() -> None:
 
 
 def test_a_pod_uses_up_each_of_its_budgets() -> None:
-    of_two = placed("a1", 2, "500m", app="db")
-    of_two.metadata.labels["tier"] = "back"
-    of_one = placed("a2", 1, "500m")
-    of_one.metadata.labels["tier"] = "back"
+    of_two = placed("a1", 2, "500m", app="db", tier="back")
+    of_one = placed("a2", 1, "500m", tier="back")
     tier = msgspec.structs.replace(budget("tier", 1), spec=BudgetSpec(LabelSelector({"tier": "back"})))
     budgets = budget("db", 0), tier, budget("web", 0)
     assert victims([of_two, of_one, placed("b", 3, app="web")], *budgets) == {"b"}, "one protected pod, not two"

@@ -147,8 +147,8 @@ bench-idle: .venv/.ready          ## CPU, memory and disk (as root) of a control
 bench-store: compiled            ## our store beside etcd (Debian's, or in the folder UPSTREAM), 1 and 3 members, ratios and budgets (5 minutes)
 	$(PY) -m bench store $(if $(UPSTREAM),--beside $(UPSTREAM))
 
-bench-large: .venv/.ready         ## requests, pods and services with NODES (500 1000 2000) played nodes, each with its Lease, its watch, and PODS lasting pods; PROXIES=1: and a watch of endpoints; FOR=900: seconds, to meet snapshots and compactions; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
-	$(PY) -m bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(PROXIES),--proxies) $(if $(FOR),--seconds $(FOR)) $(if $(UPSTREAM),--upstream $(UPSTREAM))
+bench-large: .venv/.ready         ## requests, pods and services with NODES (500 1000 2000) played nodes, each with its Lease, its watch, and PODS lasting pods; PROXIES=1: and a watch of endpoints; QUIET=1: only Leases change; FOR=900: seconds, to meet snapshots and compactions; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
+	$(PY) -m bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(PROXIES),--proxies) $(if $(QUIET),--quiet) $(if $(FOR),--seconds $(FOR)) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 test-envtest: .venv/.ready       ## Go projects' tests in the folder SOURCES on the programs of `skiff envtest`, and on upstream's in UPSTREAM; ONLY=pattern, TURNS=n (needs Go)
 	$(PY) -m tests.integration.solo.go_suites $(SOURCES) $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(ONLY),--only '$(ONLY)') $(if $(TURNS),--turns $(TURNS))

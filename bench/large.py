@@ -185,9 +185,9 @@ async def lasting(load: Load, client: RestClient, nodes: int, each: int) -> None
         await asyncio.sleep(0.1)
 
 
-async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slower: float, proxies: bool) -> list[str]:
+async def measure(plane: Plane, nodes: int, given: argparse.Namespace) -> list[str]:
     """The lines of the table. All that the load does by the clock takes it `slower` times as long."""
-    pods = max(1, nodes // NODES_FOR_A_POD)
+    pods, slower = max(1, nodes // NODES_FOR_A_POD), given.slower
     async with (
         RestClient(plane.config) as client,
         AsyncExitStack() as stack,
@@ -202,33 +202,30 @@ async def measure(plane: Plane, nodes: int, pods_each: int, seconds: float, slow
             await send(makers, nodes, lambda c, n: c.prepared("POST", LEASES, lease(n)))
         # From the start, or the controllers give the nodes up while they fill, and all their pods change.
         load.use(await stack.enter_async_context(opened(plane.config, CONNECTIONS)))
-        tasks = [group.create_task(load.every(slower * LEASE_SECONDS / nodes, lambda n: load.renew(n % nodes)))]
+        group.create_task(load.every(slower * LEASE_SECONDS / nodes, lambda n: load.renew(n % nodes)))
         for node in range(nodes):  # one after the other: a handshake takes both sides some milliseconds of CPU
             own = plane.server.certificates.authority.issue(f"system:node:n{node}", ["system:nodes"])
             config = replace(plane.config, client_certificate=own.certificate, client_key=own.key)
             watching, asking = await stack.enter_async_context(opened(config, 2))
             load.use([asking], node)
             group.create_task(load.renew(node))  # a server closes connections that begin with silence
-            tasks.append(group.create_task(load.kubelet(node, watching)))
-            for one in await stack.enter_async_context(opened(plane.config, 1)) if proxies else ():
-                tasks.append(group.create_task(one.drain(SLICES) if node else load.proxy(one)))
-        await lasting(load, client, nodes, pods_each)
+            group.create_task(load.kubelet(node, watching))
+            for one in await stack.enter_async_context(opened(plane.config, 1)) if given.proxies else ():
+                group.create_task(one.drain(SLICES) if node else load.proxy(one))
+        await lasting(load, client, nodes, given.pods_per_node)
         if slower > 1:
             confine(plane, CORES, 1 / slower)
-        since = await now(client, PODS)
-        works = [
-            load.observe(since),
-            load.every(slower / pods, lambda number: load.turn_over(number, 10 * pods)),
-            load.every(slower * CLIENT_SECONDS / CLIENTS, load.read_and_write),
-        ]
-        tasks += [group.create_task(one) for one in works]
+        if not given.quiet:
+            group.create_task(load.observe(await now(client, PODS)))
+            group.create_task(load.every(slower / pods, lambda number: load.turn_over(number, 10 * pods)))
+            group.create_task(load.every(slower * CLIENT_SECONDS / CLIENTS, load.read_and_write))
         await asyncio.sleep(2 * LEASE_SECONDS * slower)  # until pods end as often as they begin
         load.times.clear()
         before, began = plane.cpu(), time.monotonic()
-        await asyncio.sleep(seconds * slower)
+        await asyncio.sleep(given.seconds * slower)
         took, after, memory = time.monotonic() - began, plane.cpu(), plane.memory()
         times = {what: sorted(found) for what, found in sorted(load.times.items())}
-        for task in (*tasks, *asyncio.all_tasks() - {asyncio.current_task()}):
+        for task in asyncio.all_tasks() - {asyncio.current_task()}:
             task.cancel()
     took, ms = took / slower, 1000 / slower
     found = [
@@ -246,6 +243,7 @@ def main() -> None:
     parser.add_argument("--pods-per-node", type=int, default=0, help="pods that are there all the time")
     parser.add_argument("--slower", type=float, default=1.0, help="so many times, on a machine without the load")
     parser.add_argument("--proxies", action="store_true", help="each node also watches all EndpointSlices")
+    parser.add_argument("--quiet", action="store_true", help="nothing changes but the nodes' Leases")
     parser.add_argument("--upstream", type=Path, help="folder of upstream's programs, to measure these beside ours")
     given = parser.parse_args()
     for nodes, upstream in itertools.product(given.nodes, (None, given.upstream) if given.upstream else (None,)):
@@ -256,6 +254,5 @@ def main() -> None:
             plane.start_scheduler()
             who = f"{nodes} nodes, {'upstream' if upstream else 'ours'}"
             print(f"\n{who:27}rate      median        99 %     longest;  CPU and memory of services", flush=True)
-            lines = uvloop.run(measure(plane, nodes, given.pods_per_node, given.seconds, given.slower, given.proxies))
-            print(*lines, sep="\n", flush=True)
+            print(*uvloop.run(measure(plane, nodes, given)), sep="\n", flush=True)
         release()

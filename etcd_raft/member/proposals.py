@@ -21,6 +21,8 @@ from etcd_raft.raft.messages import EntryKind, Role
 
 BATCH_BYTES = 8 << 20
 MAX_WAITING = 20_000
+#: So many patient requests wait no longer: each holds a seat in the apiserver, where thousands of nodes would queue.
+MAX_PATIENT = 8
 #: How long forwarded requests may wait for a leader. Later their clients were told that they have failed.
 FORWARDED_SECONDS = 1.0
 FAILED = Counter("etcd_server_proposals_failed_total", "Proposals that were refused or timed out.")
@@ -86,7 +88,7 @@ class Proposals:
 
     def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
         """Raises Refusal; otherwise the waiter gets the result later. A patient request waits for the next one that is
-        not, or for the next tick.
+        not, for enough others, or for the next tick.
         """
         self._queue.append((self._admit(waiter, is_patient), data))
 
@@ -118,7 +120,7 @@ class Proposals:
             raise EtcdError(Code.RESOURCE_EXHAUSTED, "etcdserver: too many requests")
         self._request += 1
         self._waiting[self._request] = (self._clock.monotonic(), waiter)
-        if not is_patient:
+        if not is_patient or len(self._waiting) >= MAX_PATIENT:
             self._wake.set()
         return self._request
 

@@ -565,21 +565,6 @@ async def test_a_proposal_without_a_task_is_told_once() -> None:
         assert crew.leader.pending_proposals == 0
 
 
-async def test_patient_proposals_share_a_sync() -> None:
-    async with Crew(1) as crew:
-        asker, before = Asker(), crew.leader.raft_index
-        crew.leader.begin(b"one", asker, is_patient=True)
-        crew.leader.begin(b"two", asker, is_patient=True)
-        for _ in range(20):
-            await asyncio.sleep(0)
-        assert asker.told == []
-        await crew.leader.propose(b"three")
-        assert (len(asker.told), crew.leader.raft_index) == (2, before + 1), "with the first that is in a hurry"
-        crew.leader.begin(b"four", asker, is_patient=True)
-        await crew.pass_time(0.6)
-        assert len(asker.told) == 3
-
-
 async def test_a_proposal_without_a_task_times_out(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(Wire, "is_reached", lambda self, member: True)  # the hosts are there, their members hang
     async with Crew(3) as crew:

@@ -207,10 +207,8 @@ class SchedulerService:
             else:
                 for place, count in self.queue.counts().items():
                     PENDING.set(count, place)
-                if (due := self.queue.next_due()) is None:
-                    await self._wake.wait()
-                else:
-                    await wait_at_most(due - self._clock.monotonic(), self._wake, self._clock)
+                due = self.queue.next_due()
+                await wait_at_most(None if due is None else due - self._clock.monotonic(), self._wake, self._clock)
 
     async def _decide_some(self) -> bool:
         """Decides pods until many are being written, or others have waited long. Returns whether more may be ready."""

@@ -332,13 +332,13 @@ def best_volume(volumes: Iterable[Volume], claim: Claim, *, fewest_modes: bool =
         if selector is not None and not selector.matches(volume.metadata.labels):
             continue
         fitting.append(volume)
+    return min(fitting, key=lambda one: preference(one, fewest_modes), default=None)
 
-    def preference(volume: Volume) -> tuple[int, int, str]:
-        """The name comes last, so that the choice is always the same."""
-        size, modes = storage(volume.spec.capacity), len(volume.spec.accessModes)
-        return (modes, size, volume.metadata.name) if fewest_modes else (size, modes, volume.metadata.name)
 
-    return min(fitting, key=preference, default=None)
+def preference(volume: Volume, fewest_modes: bool = False) -> tuple[int, int, str]:
+    """The order in which `best_volume` chooses. The name comes last, so that the choice is always the same."""
+    size, modes = storage(volume.spec.capacity), len(volume.spec.accessModes)
+    return (modes, size, volume.metadata.name) if fewest_modes else (size, modes, volume.metadata.name)
 
 
 def default_class(classes: Iterable[StorageClass]) -> StorageClass | None:

@@ -160,7 +160,7 @@ class VolumeBinding:
         free = (one for one in self._storage.volumes_for(claim) if one.metadata.name not in self._taken)
         fitting = [one for one in free if volumes.best_volume([one], claim)]
         # With a volume that is reserved for it, the claim gets no other one.
-        return [one for one in fitting if one.spec.claimRef] or sorted(fitting, key=_preference), made
+        return [one for one in fitting if one.spec.claimRef] or sorted(fitting, key=volumes.preference), made
 
     def _free(self, claim: volumes.Claim, size: int, table: NodeTable) -> dict[int, int] | None:
         found = self._storage.classes.get(claim.class_name)
@@ -171,11 +171,6 @@ class VolumeBinding:
             if one.nodeTopology is not None and one.largest_volume >= size:
                 free |= dict.fromkeys(selectors.labels_rows(one.nodeTopology, table), one.free)
         return free
-
-
-def _preference(volume: volumes.Volume) -> tuple[int, int, str]:
-    """The order in which `best_volume` chooses."""
-    return volumes.storage(volume.spec.capacity), len(volume.spec.accessModes), volume.metadata.name
 
 
 def _first_reached(offered: list[volumes.Volume], earlier: list[Supply], table: NodeTable) -> dict[int, volumes.Volume]:

@@ -21,7 +21,7 @@ from kubeclient.executor import Executor, is_namespace_ending
 from kubeclient.failures import failures
 from kubeclient.informer import SLICE, Informer
 from kubeclient.plan import Plan
-from kubeclient.workqueue import MAX_DELAY, ShutDown, WorkQueue
+from kubeclient.workqueue import MAX_DELAY, WorkQueue
 
 log = logging.getLogger(__name__)
 
@@ -98,10 +98,7 @@ class ControllerRunner:
 
     async def _work(self) -> None:
         while True:
-            try:
-                key = await self.queue.get()
-            except ShutDown:
-                return
+            key = await self.queue.get()
             try:
                 await self.process(key)
             finally:

@@ -27,10 +27,6 @@ QUEUE_SECONDS = Durations("workqueue_queue_duration_seconds", "How long keys wai
 WORK_SECONDS = Durations("workqueue_work_duration_seconds", "How long the work on a key takes.", ("name",), _BUCKETS)
 
 
-class ShutDown(Exception):
-    """Raised by `get` once the queue is shut down and empty."""
-
-
 class WorkQueue(Generic[K]):
     def __init__(self, name: str, clock: Clock, max_delay: float = MAX_DELAY) -> None:
         """`name` is that of its metrics."""
@@ -90,10 +86,8 @@ class WorkQueue(Generic[K]):
         self._failures.pop(key, None)
 
     async def get(self) -> K:
-        """The key that has waited longest; call `done` after processing it. Raises ShutDown."""
+        """The key that has waited longest; call `done` after processing it."""
         while not self._order:
-            if self._closed:
-                raise ShutDown
             self._ready.clear()
             await self._ready.wait()
         key = self._order.popleft()
@@ -113,11 +107,10 @@ class WorkQueue(Generic[K]):
         self._ready.set()
 
     def shut_down(self) -> None:
-        """Accepts no more keys; waiting workers get ShutDown when the queue is empty."""
+        """Accepts no more keys. Call it when the workers have ended."""
         self._closed = True
         if self._timer is not None:
             self._timer.cancel()
-        self._ready.set()
 
     async def _wake(self) -> None:
         while self._later:

@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 
-from apimachinery.errors import StatusError, bad_request
+from apimachinery.errors import StatusError, bad_request, from_body
 from apimachinery.patch.merge_patch import parsed
 from apimachinery.schema.nodes import json_word
 
@@ -22,8 +22,7 @@ class PatchError(ValueError):
 
     def status(self) -> StatusError:
         """A general message: clients do not learn which operation failed, our log does."""
-        message = "the server rejected our request due to an error in our request"
-        return StatusError(422, "Invalid", message, {})
+        return from_body(422, None)
 
 
 class TestFailed(PatchError):

@@ -13,13 +13,13 @@ def no_object(patch: Any) -> str:
     return f"json: cannot unmarshal {json_word(patch)} into Go value of type map[string]interface {{}}"
 
 
-def parsed(data: bytes) -> tuple[Any, list[str]]:
-    """The JSON value of a patch's body, and its duplicate fields. Raises StatusError 400."""
+def parsed(data: bytes, prefix: str = "error decoding patch: ") -> tuple[Any, list[str]]:
+    """The JSON value of a patch's body, and its duplicate fields. Raises StatusError 400, beginning with `prefix`."""
     try:
         patch = parse(data)
         return patch, duplicates(data, patch)
     except SyntaxProblem as error:
-        raise bad_request(f"error decoding patch: {error}") from None
+        raise bad_request(f"{prefix}{error}") from None
 
 
 def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
@@ -43,12 +43,12 @@ def apply(doc: Any, patch: Any) -> Any:
         elif isinstance(value, dict):
             merged[key] = apply(merged.get(key), value)
         else:
-            merged[key] = _without_nulls(value) if isinstance(value, list) else value
+            merged[key] = without_nulls(value) if isinstance(value, list) else value
     return merged
 
 
-def _without_nulls(value: Any) -> Any:
+def without_nulls(value: Any) -> Any:
     """A list replaces the old one as a whole, but null still means "absent" within its objects."""
     if isinstance(value, list):
-        return [_without_nulls(item) for item in value]
+        return [without_nulls(item) for item in value]
     return apply(None, value) if isinstance(value, dict) else value

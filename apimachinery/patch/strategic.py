@@ -11,9 +11,8 @@ from apimachinery.decode import Kinded
 from apimachinery.errors import bad_request, unsupported_media_type
 from apimachinery.fields import to_json
 from apimachinery.patch.json_patch import PatchError
-from apimachinery.patch.merge_patch import no_object
+from apimachinery.patch.merge_patch import no_object, parsed, without_nulls
 from apimachinery.schema.build import type_of
-from apimachinery.schema.json_body import SyntaxProblem, duplicates, parse
 from apimachinery.schema.nodes import Field, ListNode, MapNode, ObjectNode, SchemaNode, json_word
 
 _DIRECTIVE = "$patch"
@@ -30,11 +29,7 @@ _UNTYPED = Field("", SchemaNode())
 
 def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
     """The patch in a body and its duplicate fields; StatusError 400 if it is no object."""
-    try:
-        patch = parse(data)
-        repeated = duplicates(data, patch)
-    except SyntaxProblem as error:
-        raise bad_request(str(error)) from None
+    patch, repeated = parsed(data, prefix="")
     if patch is None:
         patch = {}
     if not isinstance(patch, dict):
@@ -117,23 +112,11 @@ def _whole(patch: dict[str, Any]) -> dict[str, Any]:
 
 def _put(original: dict[str, Any], key: str, value: Any) -> None:
     """Inserts a value where there is nothing to merge with: drops its nulls and directives."""
-    _discard_nulls(value)
-    kept, keep = _without_directives(value)
+    kept, keep = _without_directives(without_nulls(value))
     if keep:
         original[key] = kept
     else:
         original.pop(key, None)
-
-
-def _discard_nulls(value: Any) -> None:
-    if isinstance(value, dict):
-        for key in [key for key, item in value.items() if item is None]:
-            del value[key]
-        for item in value.values():
-            _discard_nulls(item)
-    elif isinstance(value, list):
-        for item in value:
-            _discard_nulls(item)
 
 
 def _without_directives(value: Any) -> tuple[Any, bool]:

@@ -27,14 +27,10 @@ def join_api_version(group: str, version: str) -> str:
 
 def split_api_version(api_version: str) -> tuple[str, str]:
     """`apps/v1` -> (`apps`, `v1`); `v1` -> (``, `v1`). ValueError for more than one slash."""
-    if not api_version or api_version == "/":
-        return "", ""
-    parts = api_version.split("/")
-    if len(parts) == 1:
-        return "", parts[0]
-    if len(parts) == 2:
-        return parts[0], parts[1]
-    raise ValueError(f"unexpected GroupVersion string: {api_version}")
+    group, _, version = api_version.rpartition("/")
+    if "/" in group:
+        raise ValueError(f"unexpected GroupVersion string: {api_version}")
+    return group, version
 
 
 def version_rank(version: str) -> tuple[int, int, int, int, str]:

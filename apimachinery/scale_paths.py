@@ -44,11 +44,10 @@ class ScalePaths:
 
     def check_status(self, obj: Obj) -> Errors:
         yield from _count(obj, self.status)
-        if self.selector:
-            try:
-                at(obj, self.selector, str)
-            except WrongType as error:
-                yield invalid(Path(self.selector), "", str(error))
+        try:
+            self.selector_text(obj)
+        except WrongType as error:
+            yield invalid(Path(self.selector), "", str(error))
 
 
 def _names(path: str) -> list[str]:

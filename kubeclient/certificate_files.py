@@ -4,7 +4,6 @@ Each has the certificate and its key, and is replaced atomically, in time before
 """
 
 from collections.abc import Sequence
-from datetime import UTC, datetime
 from ipaddress import ip_address
 from pathlib import Path
 
@@ -24,11 +23,11 @@ def read(path: Path, now: float) -> KeyPair | None:
     """None if the file is missing, or its certificate has expired or is not valid."""
     try:
         content = path.read_bytes()
-        end = x509.load_pem_x509_certificate(content).not_valid_after_utc
+        until = end(content)
     except (OSError, ValueError):
         return None
     marker = content.find(b"-----BEGIN PRIVATE KEY-----")
-    if marker < 0 or end.timestamp() <= now:
+    if marker < 0 or until <= now:
         return None
     return KeyPair(content[:marker], content[marker:])
 
@@ -70,7 +69,7 @@ def write_kubeconfig(path: Path, bootstrap: KubeConfig, pem: Path, cert_dir: Pat
 
 def self_signed(node: str, ips: Sequence[str], clock: Clock) -> KeyPair:
     """For the kubelet's API if nobody has issued a certificate: clients cannot verify it, as in upstream."""
-    stamp = int(datetime.fromtimestamp(clock.now(), UTC).timestamp())
+    stamp = int(clock.now())
     authority = CertificateAuthority.create(f"{node}-ca@{stamp}", days=365, clock=clock)
     pair = authority.issue(f"{node}@{stamp}", dns=[node], ips=list(ips), usages=Usage.SERVER, days=365)
     return KeyPair(pair.certificate + authority.certificate_pem, pair.key)

@@ -36,8 +36,6 @@ def _parse_slowly(data: bytes, complaint: str) -> Any:
         value = json.loads(text, parse_constant=_refuse_constant, parse_int=whole_number)
         written = _HALF_PAIRS.sub("\ufffd", json.dumps(value, ensure_ascii=False))
         return json.loads(written, parse_int=whole_number)
-    except json.JSONDecodeError as error:
-        raise SyntaxProblem(str(error)) from None
     except RecursionError:
         raise SyntaxProblem("exceeded max depth") from None
     except ValueError as error:
@@ -100,12 +98,8 @@ def _named(value: Any, place: Place) -> list[str]:
     found: list[str] = []
     if isinstance(value, _WithDuplicates):
         found.extend(f"duplicate field {quote(render((place, name)))}" for name in value.repeated)
-    if isinstance(value, dict):
-        for name, item in value.items():
+    if isinstance(value, dict | list):
+        for step, item in value.items() if isinstance(value, dict) else enumerate(value):
             if isinstance(item, dict | list):
-                found.extend(_named(item, (place, name)))
-    elif isinstance(value, list):
-        for index, item in enumerate(value):
-            if isinstance(item, dict | list):
-                found.extend(_named(item, (place, index)))
+                found.extend(_named(item, (place, step)))
     return found

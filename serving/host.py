@@ -11,7 +11,6 @@ import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -27,6 +26,7 @@ from component_base.polling import Polling
 from component_base.tasks import spawn
 from serving import any_certificate
 from serving.protocol import KEEP_ALIVE_SECONDS, ServiceProtocol, ServiceState
+from serving.tls import TlsConnection
 
 log = logging.getLogger(__name__)
 App = Callable[[Any, Any, Any], Awaitable[None]]
@@ -51,7 +51,7 @@ def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[b
 class HttpServer:
     """Plain HTTP, for ports on loopback: health and metrics."""
 
-    _reuse_port = False
+    _reuse_port = _has_tls = False
 
     def __init__(self, app: App, address: str, port: int, *, clock: Clock | None = None) -> None:
         self._app = app
@@ -63,7 +63,7 @@ class HttpServer:
         self.state = ServiceState(self._clock)
 
     def protocols(self) -> Callable[[], asyncio.Protocol]:
-        """A factory of protocols, each for one connection that does not come through the port."""
+        """A factory of protocols, each for one connection, which need not come through the port."""
         config = Config(
             self._app,
             http=ServiceProtocol,
@@ -84,20 +84,16 @@ class HttpServer:
 
     async def start(self, listener: socket.socket | None = None) -> None:
         """`listener` is the result of `listen`, which is called otherwise. Raises OSError like that."""
-        protocols = self.protocols()
         listener = listener or listen(self._address, self.port, self._reuse_port)
         try:
-            context = self.ssl_context()
+            protocols = self.protocols()
             listener.listen(BACKLOG)
         except BaseException:
             listener.close()
             raise
         self.port = listener.getsockname()[1]
-        self._accepting = spawn(_accept(listener, protocols, context), f"accept on port {self.port}")
+        self._accepting = spawn(_accept(listener, protocols, self._has_tls), f"accept on port {self.port}")
         self._accepting.add_done_callback(lambda _: listener.close())
-
-    def ssl_context(self) -> ssl.SSLContext | None:
-        return None
 
     async def stop(self, grace: float = 2.0) -> None:
         """Accepts no new connections; running requests get `grace` seconds, then they are cancelled."""
@@ -122,6 +118,8 @@ class HttpServer:
 
 
 class HttpsServer(HttpServer):
+    _has_tls = True
+
     def __init__(
         self,
         app: App,
@@ -162,13 +160,12 @@ class HttpsServer(HttpServer):
         self._looked = 0.0
 
     def protocols(self) -> Callable[[], asyncio.Protocol]:
-        if not self._streams:
-            return super().protocols()
-        from serving.http2 import Http2Protocol  # only the apiserver has use for it
+        http1 = http2 = super().protocols()
+        if self._streams:
+            from serving.http2 import Http2Protocol  # only the apiserver has use for it
 
-        return partial(
-            _ChosenProtocol, super().protocols(), partial(Http2Protocol, self._app, self.state, self._streams)
-        )
+            http2 = partial(Http2Protocol, self._app, self.state, self._streams)
+        return partial(TlsConnection, self.ssl_context(), lambda agreed: http2() if agreed == "h2" else http1())
 
     def ssl_context(self) -> ssl.SSLContext:
         """The context to listen with; for each handshake it switches to a context made from the present files."""
@@ -216,20 +213,7 @@ class HttpsServer(HttpServer):
         return context
 
 
-@dataclass
-class _ChosenProtocol(asyncio.Protocol):
-    """Makes way for the protocol that the handshake has agreed on (ALPN, RFC 7301)."""
-
-    http1: Callable[[], asyncio.Protocol]
-    http2: Callable[[], asyncio.Protocol]
-
-    def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        is_second = transport.get_extra_info("ssl_object").selected_alpn_protocol() == "h2"
-        transport.set_protocol(chosen := self.http2() if is_second else self.http1())
-        chosen.connection_made(transport)
-
-
-async def _accept(listener: socket.socket, protocols: Callable[[], Any], tls: ssl.SSLContext | None) -> None:
+async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls: bool) -> None:
     """Takes one connection in each turn of the loop, so that handshakes leave time for requests. Runs for ever.
 
     When all nodes come at once, those at the head of the queue have given up already. The loop's own server would shake
@@ -238,8 +222,8 @@ async def _accept(listener: socket.socket, protocols: Callable[[], Any], tls: ss
     loop, waiting = asyncio.get_running_loop(), asyncio.Event()
 
     async def begin(connection: socket.socket) -> None:
-        with suppress(OSError):  # a failed handshake
-            await loop.connect_accepted_socket(protocols, connection, ssl=tls)
+        with suppress(OSError):
+            await loop.connect_accepted_socket(protocols, connection)
 
     try:
         while True:
@@ -251,7 +235,7 @@ async def _accept(listener: socket.socket, protocols: Callable[[], Any], tls: ss
                     connection, ended = listener.accept()[0], select.poll()
                     connection.setblocking(False)
                     ended.register(connection, getattr(select, "POLLRDHUP", select.POLLHUP))
-                    if tls is None or not ended.poll(0):  # without TLS, it may have sent all and wait for the answer
+                    if not has_tls or not ended.poll(0):  # without TLS, it may have sent all and wait for the answer
                         spawn(begin(connection), "begin a connection")
                         break
                     connection.close()

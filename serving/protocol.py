@@ -175,8 +175,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self._unset_keepalive_if_required()
         self.connections.discard(self)
         self._cancel_requests()
-        # A cycle refers to its protocol. With a reference back, the connection and its TLS buffers, a quarter of a
-        # megabyte, would stay until the garbage collector looks for them.
+        # A cycle refers to its protocol. With a reference back, both would wait for the garbage collector.
         self.cycle = self._running = None
         self.flow.resume_writing()
         if exc is None:

@@ -6,7 +6,6 @@ and tokens that are created for this process.
 
 import asyncio
 import gc
-import ssl
 from collections.abc import Callable
 from pathlib import Path
 
@@ -207,13 +206,10 @@ class PreparedServer(HttpsServer):
     """Creates everything that needs no port before the fork, so that forks share it."""
 
     def prepare(self) -> None:
-        self._prepared = super().protocols(), super().ssl_context()
+        self._prepared = super().protocols()
 
     def protocols(self) -> Callable[[], asyncio.Protocol]:
-        return self._prepared[0]
-
-    def ssl_context(self) -> ssl.SSLContext:
-        return self._prepared[1]
+        return self._prepared
 
 
 def forget_garbage() -> None:

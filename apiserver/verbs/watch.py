@@ -82,6 +82,7 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     try:
         past = chunks(group.initial(watcher, entries, changes))
         past = itertools.chain([next(past, b"")], past)  # render the first piece before any live event
+        del entries, changes  # a watch lasts for an hour, and would keep objects that are long gone
         await stream.run(past, at if initial else None, media_type)
     finally:
         core.traffic.closed(watcher)
@@ -161,6 +162,7 @@ class WatchStream:
             for piece in past:
                 if piece:
                     await self._send(piece)
+                del piece
             if initial_at is not None and self.bookmarks:
                 await self._send(self._bookmark(initial_at, initial_end=True))
             await self._follow()
@@ -199,10 +201,10 @@ class WatchStream:
             woken = await watcher.wait(max(0.0, until - now))
             if self.exchange.is_paused:  # wait before taking the events: until then, all watchers share their memory
                 await self._send(b"")
-            data = watcher.take()
-            if data:
+            if data := watcher.take():
                 await self._send(data)
                 watcher.rest()
+                woken, data = True, b""  # the next turn may be an hour away
             if watcher.closed:
                 if self.bookmarks and watcher.complete > self.after:  # events may have come while others were sent
                     await self._send(watcher.take() + self._bookmark(watcher.complete))
@@ -210,7 +212,7 @@ class WatchStream:
             now = clock.monotonic() + TIMER_SLACK
             if now >= self.end:
                 return
-            if not (woken or data) and self.bookmarks and now >= until:  # while data were sent, more may have come
+            if not woken and self.bookmarks and now >= until:  # while data were sent, more may have come
                 final = final or now >= self.end - BEFORE_END_SECONDS
                 marked = now
                 at = self.cache.at(self.core.feed.revision)

@@ -111,7 +111,7 @@ async def test_a_small_answer_does_not_wait_for_an_acknowledgement(server: Https
 async def test_a_certificate_of_a_stranger_is_refused_in_the_handshake(server: HttpsServer, tmp_path: Path) -> None:
     CertificateAuthority.create("other").issue("eve").write(tmp_path / "eve.crt", tmp_path / "eve.key")
     async with httpx.AsyncClient(verify=client_context(tmp_path, "eve")) as client:
-        with pytest.raises(httpx.TransportError):
+        with pytest.raises((ssl.SSLError, httpx.TransportError), match="UNKNOWN_CA"):
             await client.get(f"https://127.0.0.1:{server.port}/")
 
 

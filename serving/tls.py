@@ -1,0 +1,141 @@
+"""A server's side of TLS, between a plain transport of the event loop and a protocol (decision 32).
+
+The loop's own TLS gives each connection a buffer of 256 KB, and OpenSSL's two buffers stay as large as the most that
+they ever held. Here these hold one record at a time, so a node's connection is small again after its first lists.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+#: The most plain bytes in a record (RFC 8446, 5.1).
+RECORD = 16 * 1024
+#: How long a client may take for the handshake, and to read the rest after `close`. The event loop has the same limits.
+HANDSHAKE_SECONDS, CLOSING_SECONDS = 60.0, 30.0
+
+
+class TlsConnection(asyncio.Protocol, asyncio.Transport):
+    """After the handshake, `protocols` gets the name that was agreed on, if any (ALPN, RFC 7301)."""
+
+    def __init__(self, context: ssl.SSLContext, protocols: Callable[[str | None], asyncio.Protocol]) -> None:
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=True)
+        self._protocols = protocols
+        self._protocol: Any = None
+        self._is_closed = False
+
+    # -- As the protocol of the plain transport
+
+    def connection_made(self, transport: Any) -> None:
+        self._plain: asyncio.Transport = transport
+        self._timer = asyncio.get_running_loop().call_later(HANDSHAKE_SECONDS, self.abort)
+
+    def data_received(self, data: bytes) -> None:
+        pieces, has_ended = [], False
+        for start in range(0, len(data), RECORD):
+            if has_ended or self._is_closed:
+                break
+            self._incoming.write(data[start : start + RECORD])
+            try:
+                if self._protocol is None:
+                    self._shake_hands()
+                while self._incoming.pending and not has_ended:
+                    pieces.append(piece := self._tls.read(RECORD))
+                    has_ended = not piece
+            except ssl.SSLWantReadError:
+                # OpenSSL has the start of a record. Or it has refused to renegotiate, after which Go closes, too.
+                has_ended = self._outgoing.pending > 0
+            except ssl.SSLError:
+                has_ended = True
+        if data := b"".join(pieces):
+            self._protocol.data_received(data)
+        if has_ended:
+            self.eof_received()
+
+    def _shake_hands(self) -> None:
+        try:
+            self._tls.do_handshake()
+        finally:
+            self._plain.write(self._outgoing.read())  # also an alert, which tells the client what is wrong
+        self._timer.cancel()
+        self._protocol = self._protocols(self._tls.selected_alpn_protocol())
+        self._protocol.connection_made(self)
+
+    def eof_received(self) -> None:
+        if self._protocol is not None and not self._is_closed:
+            self._protocol.eof_received()
+        self.close()
+
+    def connection_lost(self, error: Exception | None) -> None:
+        self._timer.cancel()
+        protocol, self._protocol = self._protocol, None  # the two must not wait for the garbage collector
+        if protocol is not None:
+            protocol.connection_lost(error)
+
+    def pause_writing(self) -> None:
+        if self._protocol is not None:
+            self._protocol.pause_writing()
+
+    def resume_writing(self) -> None:
+        if self._protocol is not None:
+            self._protocol.resume_writing()
+
+    # -- As the transport of the protocol
+
+    def write(self, data: bytes | bytearray | memoryview) -> None:
+        if self._is_closed or self._plain.is_closing():
+            return
+        records = []
+        try:
+            for start in range(0, len(data), RECORD):
+                self._tls.write(data[start : start + RECORD])
+                records.append(self._outgoing.read())
+        except ssl.SSLError:
+            self.abort()
+        else:
+            self._plain.write(b"".join(records))
+
+    def close(self) -> None:
+        """Drops what still arrives until the client closes, too: a reset could destroy the last answer."""
+        if self.is_closing():
+            return
+        self._is_closed = True
+        self._timer.cancel()
+        self._timer = asyncio.get_running_loop().call_later(CLOSING_SECONDS, self.abort)
+        with suppress(ssl.SSLError):  # it would wait for the client's close_notify
+            self._tls.unwrap()
+        self._plain.write(self._outgoing.read())
+        self._plain.resume_reading()
+        with suppress(OSError):
+            self._plain.write_eof()
+
+    def abort(self) -> None:
+        self._plain.abort()
+
+    def is_closing(self) -> bool:
+        return self._is_closed or self._plain.is_closing()
+
+    def can_write_eof(self) -> bool:
+        return False
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        self._protocol = protocol
+
+    def get_extra_info(self, name: str, default: Any = None) -> Any:
+        own = {"ssl_object": self._tls, "sslcontext": self._tls.context}
+        return own.get(name) or self._plain.get_extra_info(name, default)
+
+    def pause_reading(self) -> None:
+        if not self._is_closed:
+            self._plain.pause_reading()
+
+    def resume_reading(self) -> None:
+        self._plain.resume_reading()
+
+    def get_write_buffer_size(self) -> int:
+        return self._plain.get_write_buffer_size()
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        self._plain.set_write_buffer_limits(high, low)

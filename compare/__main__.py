@@ -7,6 +7,7 @@ FOLDER holds upstream's kube-apiserver, kube-controller-manager and etcd. The st
 
 import argparse
 import asyncio
+import itertools
 import json
 import random
 import signal
@@ -92,9 +93,11 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
         for line in map(json.loads, file):
             if not line["found"]:  # the others are played again, since somebody may have mended them
                 chosen.pop(line["name"], None)
+        done = itertools.count((earlier := total - len(chosen)) + 1)
 
         def note(line: dict[str, Any]) -> None:
             print(json.dumps(line), file=file, flush=True)
+            print(f"({next(done)} of {total}: {line['name']})", file=sys.stderr)
             if line["found"]:
                 print(run.row(line), flush=True)
             for one in line["found"]:
@@ -102,7 +105,7 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
 
         asyncio.run(run.told(folder, arguments.upstream, chosen, note))
     journal.unlink(missing_ok=True)  # runs of single stories share it
-    return f"{total} stories"
+    return f"{total} stories" + (f", of which an interrupted run has played {earlier}" if earlier else "")
 
 
 def _stop(number: int, _: object) -> None:

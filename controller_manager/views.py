@@ -16,12 +16,17 @@ from kubeclient.agreements.devices import PodClaim, PodClaimStatus
 from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelector, LoadBalancerStatus, Meta
 
 T = TypeVar("T")
+_NOTHING: dict[str, str] = {}
 
 
 class AnyObject(Struct, frozen=True, gc=False):
-    """Only the metadata, for objects of any kind."""
+    """The metadata of any kind, without labels and annotations: after `kubectl apply`, one has the whole object."""
 
     metadata: Meta
+
+    def __post_init__(self) -> None:
+        msgspec.structs.force_setattr(self.metadata, "labels", _NOTHING)
+        msgspec.structs.force_setattr(self.metadata, "annotations", _NOTHING)
 
 
 class Listed(Struct, Generic[T], frozen=True):

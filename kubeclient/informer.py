@@ -324,7 +324,8 @@ class Informer(Generic[V]):
         if resumes:
             return
         present, changed = set(), []
-        for number, raw in enumerate(answer.items or (), 1):
+        # Copies, or a view with a raw field, such as a template, would keep the whole answer alive.
+        for number, raw in enumerate(map(bytes, answer.items or ()), 1):
             present.add(key := _key(_head(raw).metadata if self.synced.is_set() else self._put(raw)))
             if self.synced.is_set() and not self._has(key, raw):
                 changed.append(raw)

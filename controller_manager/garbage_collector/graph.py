@@ -22,7 +22,8 @@ class Vertex(Struct, gc=False):
     uid: str
     collection: str
     meta: Meta
-    dependents: set[str] = set()
+    #: Their uids. Most objects have none, and an empty set takes three times the memory.
+    dependents: dict[str, None] = {}
     #: If it is deleted without its dependents: the time at which all of them are known, 0.0 before the first check.
     complete_at: float = 0.0
     #: Where it was deleted, or looked for last and not found. Others may name another path, and be right.
@@ -82,7 +83,7 @@ class Graph:
             if (above := self.vertices.get(owner.uid)) is None:
                 virtual = Meta(name=owner.name, namespace=meta.namespace, uid=owner.uid)
                 above = self.vertices[owner.uid] = Vertex(owner.uid, "", virtual)
-            above.dependents.add(meta.uid)
+            above.dependents[meta.uid] = None
             if owner.uid not in before:
                 self._check_place(vertex, owner, above)
         return doubtful | self._to_look_at(vertex, (before - after) | (blocked - _blocked(vertex)))
@@ -112,7 +113,7 @@ class Graph:
         wanted = {uid for uid in freed_owners if (o := self.vertices.get(uid)) and o.waits_for_dependents}
         if vertex.waits_for_dependents or vertex.orphans_dependents:
             wanted.add(vertex.uid)
-            wanted |= vertex.dependents
+            wanted.update(vertex.dependents)
         # An object with owners is processed after each change, since one of its owners may be gone already.
         for owner, above in ((one, self.vertices[one.uid]) for one in vertex.owners):
             if above.is_virtual or above.waits_for_dependents or not self._names(vertex, owner, above):
@@ -144,7 +145,7 @@ class Graph:
         owner = self.vertices.get(owner_uid)
         if owner is None:
             return
-        owner.dependents.discard(uid)
+        owner.dependents.pop(uid, None)
         if owner.is_virtual and not owner.dependents:
             del self.vertices[owner_uid]
 

@@ -425,3 +425,9 @@ async def test_it_learns_owners_from_what_other_controllers_watch(monkeypatch: p
     assert not without, "these views leave out owners"
     (collector,) = (one for one in manager._followers if isinstance(one, GarbageCollector))
     assert collector._shared is manager._informers
+
+
+def test_what_kubectl_notes_of_an_applied_secret_is_not_kept() -> None:
+    notes = {"kubectl.kubernetes.io/last-applied-configuration": '{"stringData":{"password":"example"}}'}
+    sent = msgspec.json.encode({"metadata": {"name": "a", "finalizers": ["b"], "annotations": notes}})
+    assert msgspec.json.decode(sent, type=AnyObject).metadata == Meta("a", finalizers=("b",))

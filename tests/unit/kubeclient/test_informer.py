@@ -1,5 +1,6 @@
 import asyncio
 import json
+import sys
 from collections.abc import AsyncIterator, Callable
 from typing import Any
 from unittest.mock import patch
@@ -364,3 +365,17 @@ async def test_a_busy_server_is_not_asked_for_everything_again(api: MemoryApi, c
         await until(lambda: watch.call_count == 2)
         task.cancel()
     assert [call.args[1].get("limit") for call in lists.mock_calls] == [None, "1"]
+
+
+async def test_a_raw_field_does_not_keep_the_whole_list(api: MemoryApi, clock: ManualClock) -> None:
+    class Templated(msgspec.Struct):
+        metadata: Meta
+        node: msgspec.Raw
+
+    answer = json.dumps({"metadata": {"resourceVersion": "1"}, "items": [body("a"), body("b")]}).encode()
+    informer = Informer(client := api.client(), PODS, Templated, clock)
+    with patch.object(client, "get_bytes", return_value=answer):
+        before = sys.getrefcount(answer)
+        await informer._take_list(False)
+        after = sys.getrefcount(answer)
+    assert (len(informer), after) == (2, before)

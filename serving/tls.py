@@ -45,14 +45,19 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                     pieces.append(piece := self._tls.read(RECORD))
                     has_ended = not piece
             except ssl.SSLWantReadError:
-                # OpenSSL has the start of a record. Or it has refused to renegotiate, after which Go closes, too.
-                has_ended = self._outgoing.pending > 0
+                pass  # OpenSSL has the start of a record
             except ssl.SSLError:
+                has_ended = True
+            # Answers to key updates go with the next data (RFC 8446, 4.6.3), but must not pile up.
+            # In TLS 1.2, OpenSSL has refused to renegotiate, after which Go closes, too.
+            if (unsent := self._outgoing.pending) and (unsent > RECORD or self._tls.version() != "TLSv1.3"):
                 has_ended = True
         if data := b"".join(pieces):
             self._protocol.data_received(data)
         if has_ended:
             self.eof_received()
+            if self._protocol is not None:  # its requests must end now, even if the client keeps its socket
+                self._plain.close()
 
     def _shake_hands(self) -> None:
         try:
@@ -72,7 +77,8 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         self._timer.cancel()
         protocol, self._protocol = self._protocol, None  # the two must not wait for the garbage collector
         if protocol is not None:
-            protocol.connection_lost(error)
+            # A client that has gone answers close_notify with a reset, for which a stream would drop its unread data.
+            protocol.connection_lost(None if self._is_closed else error)
 
     def pause_writing(self) -> None:
         if self._protocol is not None:

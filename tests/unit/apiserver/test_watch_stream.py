@@ -1,5 +1,7 @@
 """A watch sends bookmarks when they are due, ends in time, and leaves nothing behind."""
 
+import asyncio
+import sys
 from types import SimpleNamespace
 from typing import Any
 
@@ -18,6 +20,7 @@ from apiserver.verbs.watch import BEFORE_END_SECONDS, WatchStream, changes_since
 from kinds import table
 from kinds.resources import RESOURCES, require
 from tests.manual_clock import ManualClock
+from tests.waiting import until
 
 
 class QuietWatcher:
@@ -133,6 +136,38 @@ async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind(
     with pytest.raises(ValueError, match="no form"):
         await watch(core, Exchange(scope, unused, unused), info)
     assert feed.hub(info).watchers == 0
+
+
+@pytest.mark.parametrize("since", [0, 1], ids=["initial state", "past changes"])
+async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
+    unused: Any = None
+    info, clock = require("v1", "configmaps"), ManualClock()
+    feed, event, sent = Feed(unused, clock), bytes(100), bytearray()
+    cache = feed.cache(info)
+    cache.load([], 1, 0.0)
+    cache.apply("a/x", b'{"kind":"ConfigMap","apiVersion":"v1","metadata":{"name":"x","namespace":"a"}}', 2, 0, 0.0)
+    feed.revision = 2
+
+    def references() -> list[int]:
+        """None of these can have weak references."""
+        return [sys.getrefcount(one) for one in (event, *cache.whole(""), *(cache.since(1) or ()))]
+
+    async def send(message: Any) -> None:
+        sent.extend(message.get("body", b""))
+
+    renderer = SimpleNamespace(view=(), event=lambda *_: event)
+    core: Any = SimpleNamespace(
+        feed=feed, clock=clock, traffic=Traffic(clock, feed.times), renderer=lambda *_: renderer
+    )
+    query = b"watch=1&resourceVersion=%d&timeoutSeconds=600" % since
+    scope = {"type": "http", "method": "GET", "path": info.path(), "query_string": query, "headers": []}
+    before, client = references(), asyncio.Queue[Any]()
+    watching = asyncio.create_task(watch(core, Exchange(scope, client.get, send), info))
+    await until(lambda: sent == event)
+    assert references() == before
+    assert not watching.done()
+    client.put_nowait({"type": "http.disconnect"})
+    await watching
 
 
 @pytest.mark.parametrize("info", [one for one in RESOURCES if one.is_stored], ids=lambda one: one.group_resource)

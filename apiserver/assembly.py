@@ -11,9 +11,7 @@ from typing import TYPE_CHECKING
 
 from apiserver import about, bootstrap, health
 from apiserver.admission import options as admission
-from apiserver.admission import webhooks
-from apiserver.admission.policies import plugins as policies
-from apiserver.admission.policies.author_rights import AuthorRights
+from apiserver.admission.chain import Parts
 from apiserver.aggregation.parts import Aggregation
 from apiserver.authn import options as authn
 from apiserver.authn.remembered import RememberedIdentities
@@ -113,12 +111,8 @@ class Assembly:
         # Admission. The writer gets it last, since admission reads objects through the registry.
         services = ServiceResolver(objects, rng)
         self._webhooks = WebhookClient(services)
-        plugins = {
-            **webhooks.makers(objects, self._webhooks, catalog, clock, authorizer),
-            **policies.makers(objects, catalog, authorizer),
-        }
-        rights = [AuthorRights(objects, catalog, authorizer)]
-        admitting = admission.build(values, objects, authorizer, clock, rng, plugins, rights, catalog)
+        parts = Parts(values, objects, authorizer, clock, rng, catalog, self._webhooks)
+        admitting = admission.build(parts, authorizer.rbac)
         self._registry.writer.admission = self._admitting = admitting
 
         # Verbs for resources

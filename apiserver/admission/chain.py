@@ -16,6 +16,7 @@ from apiserver.ports import (
     Operation,
     decided,
 )
+from apiserver.webhooks.client import WebhookClient
 from component_base.clock import Clock
 from component_base.distribution import Distribution
 from component_base.flags import Values
@@ -40,6 +41,7 @@ class Parts(NamedTuple):
     clock: Clock
     rng: Rng
     catalog: Catalog
+    webhooks: WebhookClient
 
 
 class Plugin:

@@ -1,10 +1,8 @@
 """The flags of admission, and the chain of plugins they select, in upstream's order."""
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
-from functools import partial
 
-from apiserver.admission import certificates, classes, namespaces, on_request, pods_and_nodes, tolerations
+from apiserver.admission import certificates, classes, namespaces, on_request, pods_and_nodes, tolerations, webhooks
 from apiserver.admission.chain import Chain, Parts, Plugin
 from apiserver.admission.claim_status import ClaimStatusRights
 from apiserver.admission.escalation import EscalationCheck
@@ -12,19 +10,16 @@ from apiserver.admission.image_policy import ImagePolicyWebhook
 from apiserver.admission.limit_ranger import LimitRanger
 from apiserver.admission.node_restriction import NodeRestriction
 from apiserver.admission.pod_security.plugin import PodSecurity
+from apiserver.admission.policies import plugins as policies
+from apiserver.admission.policies.author_rights import AuthorRights
 from apiserver.admission.resource_quota import ResourceQuota
 from apiserver.admission.service_account import ServiceAccount
-from apiserver.authz.modes import ModeAuthorizer
-from apiserver.catalog import Catalog
-from apiserver.ports import Objects
-from component_base.clock import Clock
-from component_base.flags import FlagSet, Values
-from component_base.rng import Rng, system_rng
+from apiserver.authz.rbac import RbacIndex
+from component_base.flags import FlagSet
 
 log = logging.getLogger(__name__)
 
-#: Upstream's plugins but EventRateLimit, in its order. Those that call webhooks or evaluate policies are made
-#: elsewhere; flags accept the others that are only named, which do nothing.
+#: Upstream's plugins but EventRateLimit, in its order. Flags accept those that are only named, which do nothing.
 ORDER: tuple[type[Plugin] | str, ...] = (
     on_request.AlwaysAdmit,
     namespaces.NamespaceAutoProvision,
@@ -60,10 +55,10 @@ ORDER: tuple[type[Plugin] | str, ...] = (
     pods_and_nodes.NodeDeclaredFeatureValidator,
     "JobValidation",
     pods_and_nodes.PodResizeValidator,
-    "MutatingAdmissionPolicy",
-    "MutatingAdmissionWebhook",
-    "ValidatingAdmissionPolicy",
-    "ValidatingAdmissionWebhook",
+    policies.MutatingPolicies,
+    webhooks.MutatingWebhooks,
+    policies.ValidatingPolicies,
+    webhooks.ValidatingWebhooks,
     ResourceQuota,
     on_request.AlwaysDeny,
 )
@@ -77,30 +72,14 @@ def declare(flags: FlagSet) -> None:
     flags.integer("default-unreachable-toleration-seconds", 300, "how long pods stay on a node that is unreachable")
 
 
-def build(
-    values: Values,
-    objects: Objects,
-    authorizer: ModeAuthorizer,
-    clock: Clock,
-    rng: Rng | None = None,
-    webhooks: Mapping[str, Callable[[], Plugin]] | None = None,
-    rights: Sequence[Plugin] = (),
-    catalog: Catalog | None = None,
-) -> Chain:
-    """`webhooks` makes the plugins that call webhooks; `rights` are plugins that no flag turns off.
+def build(parts: Parts, rbac: RbacIndex | None) -> Chain:
+    """`rbac` is None if RBAC is no mode of authorisation.
 
     Raises OSError, or ValueError that names the flag and what is wrong.
     """
-    parts = Parts(values, objects, authorizer, clock, rng or system_rng(), catalog or Catalog())
-    makers: dict[str, Callable[[], Plugin] | None] = {}
-    enabled = set(values["enable-admission-plugins"])
-    for one in ORDER:
-        if isinstance(one, str):
-            makers[one] = (webhooks or {}).get(one)
-        else:
-            makers[one.name] = partial(one, parts)
-        if isinstance(one, str) or one.is_default:
-            enabled.add(one if isinstance(one, str) else one.name)
+    values, clock = parts.values, parts.clock
+    makers = dict((one, None) if isinstance(one, str) else (one.name, one) for one in ORDER)
+    enabled = {*values["enable-admission-plugins"], *(name for name, one in makers.items() if one and one.is_default)}
     for flag in ("enable-admission-plugins", "disable-admission-plugins"):
         if unknown := [name for name in values[flag] if name not in makers]:
             raise ValueError(f"--{flag}: there is no plugin {unknown[0]!r}; known are {', '.join(makers)}")
@@ -108,10 +87,10 @@ def build(
         if makers[name] is None:
             log.warning("the admission plugin %s is known but not there yet: it does nothing", name)
     enabled -= set(values["disable-admission-plugins"])
-    plugins = [make() for name, make in makers.items() if make is not None and name in enabled]
-    always: list[Plugin] = [ClaimStatusRights(parts), certificates.PodCertificateSigning(parts), *rights]
-    if authorizer.rbac is not None:
-        always.append(EscalationCheck(authorizer, authorizer.rbac))
+    plugins = [make(parts) for name, make in makers.items() if make is not None and name in enabled]
+    always: list[Plugin] = [ClaimStatusRights(parts), certificates.PodCertificateSigning(parts), AuthorRights(parts)]
+    if rbac is not None:
+        always.append(EscalationCheck(parts.authorizer, rbac))
     chain, awake = Chain(plugins, clock, always), set[str]()
     if file := values["admission-control-config-file"]:
         from apiserver.admission import manifests  # few have such files
@@ -121,5 +100,5 @@ def build(
         awake = {*folders, ResourceQuota.name}  # it may refuse what has no quota
     if lacking := [one.name for one in plugins if one.lacks_configuration]:
         raise ValueError(f"--enable-admission-plugins: {lacking[0]} needs a file of --admission-control-config-file")
-    chain.follow(objects, awake)
+    chain.follow(parts.objects, awake)
     return chain

@@ -2,23 +2,20 @@
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Mapping
-from functools import partial
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, ClassVar
 
 from apimachinery import errors
 from apimachinery.errors import StatusError
 from apimachinery.patch import json_patch
 from apiserver.admission import webhook_records
-from apiserver.admission.chain import Plugin, refuse
+from apiserver.admission.chain import Parts, Plugin, refuse
 from apiserver.admission.seen_objects import Turn, encoded, in_namespace, replace, seen_as, selects
-from apiserver.catalog import Catalog
-from apiserver.ports import AdmissionRequest, Authorizer, Objects, Operation
+from apiserver.ports import AdmissionRequest, Operation
 from apiserver.request.metrics import waited
 from apiserver.webhooks import review
-from apiserver.webhooks.client import WebhookClient, WebhookError, hook_of
+from apiserver.webhooks.client import WebhookError, hook_of
 from apiserver.webhooks.hooks import Hooks, Invocation, Webhook, asked_of
-from component_base.clock import Clock
 
 if TYPE_CHECKING:
     from apiserver.webhooks.callers import Callers
@@ -43,15 +40,11 @@ class Webhooks(Plugin):
     operations = frozenset(Operation)
     subresources = None
 
-    def __init__(
-        self, objects: Objects, client: WebhookClient, catalog: Catalog, clock: Clock, authorizer: Authorizer
-    ) -> None:
-        self._hooks = Hooks(objects, self.told_by[1], catalog)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self._hooks = Hooks(parts.objects, self.told_by[1], parts.catalog)
         self.listeners = self._hooks.listeners
-        self._objects = objects
-        self._client = client
-        self._clock = clock
-        self._authorizer = authorizer
+        self._client = parts.webhooks
         #: As whom it calls webhooks, if a file says so.
         self.callers: Callers | None = None
 
@@ -198,14 +191,6 @@ class ValidatingWebhooks(Webhooks):
         for one in found:
             if isinstance(one, BaseException):
                 raise one
-
-
-def makers(
-    objects: Objects, client: WebhookClient, catalog: Catalog, clock: Clock, authorizer: Authorizer
-) -> Mapping[str, Callable[[], Plugin]]:
-    """Constructors of both plugins, by name, for the chain."""
-    both = (MutatingWebhooks, ValidatingWebhooks)
-    return {one.name: partial(one, objects, client, catalog, clock, authorizer) for one in both}
 
 
 async def apply(invocation: Invocation, request: AdmissionRequest, answer: review.AdmissionResponse) -> None:

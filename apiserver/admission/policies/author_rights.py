@@ -10,8 +10,7 @@ from apimachinery.fields import Path, forbidden
 from apimachinery.gvk import split_api_version
 from apiserver.admission.chain import Plugin
 from apiserver.authz.rbac import MASTERS
-from apiserver.catalog import Catalog
-from apiserver.ports import AdmissionRequest, Attributes, Authorizer, Objects, User
+from apiserver.ports import AdmissionRequest, Attributes, User
 from kinds.parts.fields import same
 from kinds.rbac.rules import ALL
 from kinds.resources import require
@@ -29,11 +28,6 @@ class AuthorRights(Plugin):
     """No flag turns it off."""
 
     handles = frozenset((GROUP, plural) for plural in (*_POLICIES, *_POLICIES.values()))
-
-    def __init__(self, objects: Objects, catalog: Catalog, authorizer: Authorizer) -> None:
-        self._objects = objects
-        self._catalog = catalog
-        self._authorizer = authorizer
 
     async def validate(self, request: AdmissionRequest) -> None:
         """Raises StatusError 422 that names the field, as upstream does."""

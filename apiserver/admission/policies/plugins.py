@@ -2,26 +2,23 @@
 policy. If no policy's rules match, a request costs one dictionary lookup.
 """
 
-from collections.abc import Callable, Mapping
-from functools import partial
 from typing import Any, ClassVar
 
 from apimachinery import Obj
-from apiserver.admission.chain import Plugin
+from apiserver.admission.chain import Parts, Plugin
 from apiserver.admission.policies.store import Store
 from apiserver.admission.seen_objects import Turn
-from apiserver.catalog import Catalog
-from apiserver.ports import AdmissionRequest, Authorizer, Objects, Operation
+from apiserver.ports import AdmissionRequest, Operation
 
 
 class _Policies(Plugin):
     told_by: ClassVar[tuple[str, str]]
     subresources = None
 
-    def __init__(self, objects: Objects, catalog: Catalog, authorizer: Authorizer) -> None:
-        self._store: Store[Any] = Store(objects, catalog, self.told_by[1], self._compiled)
+    def __init__(self, parts: Parts) -> None:
+        super().__init__(parts)
+        self._store: Store[Any] = Store(parts.objects, parts.catalog, self.told_by[1], self._compiled)
         self.listeners = self._store.listeners
-        self._authorizer = authorizer
 
     def _compiled(self, obj: Obj) -> Any:
         """The policy."""
@@ -62,8 +59,3 @@ class MutatingPolicies(_Policies):
             turn: Turn = request.memory.setdefault(self.name, Turn())
             turn.begin(request)
             await mutate(self._store, self._authorizer, request, turn)
-
-
-def makers(objects: Objects, catalog: Catalog, authorizer: Authorizer) -> Mapping[str, Callable[[], Plugin]]:
-    """Constructors of both plugins, by name, for the chain."""
-    return {one.name: partial(one, objects, catalog, authorizer) for one in (ValidatingPolicies, MutatingPolicies)}

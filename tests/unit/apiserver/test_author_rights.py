@@ -7,9 +7,9 @@ import pytest
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from apiserver.admission.policies.author_rights import AuthorRights
-from apiserver.catalog import Catalog
 from apiserver.ports import AccessDecision, AdmissionRequest, Attributes, Operation, User
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
+from tests.unit.apiserver.test_admission import parts
 
 GROUP = "admissionregistration.k8s.io"
 JANE = User("jane", ("dev",), "7", {"scopes": ("a", "b")})
@@ -36,7 +36,7 @@ async def refusal(plural: str, spec: Obj | None, old: Obj | None = None, user: U
     obj = {"metadata": {"name": "x"}, **({} if spec is None else {"spec": spec})}
     request = AdmissionRequest(operation, info(plural, GROUP), "", "", "x", obj, old and {"spec": old}, user)
     try:
-        await AuthorRights(objects, Catalog(), asked).validate(request)
+        await AuthorRights(parts(objects)._replace(authorizer=asked)).validate(request)
     except StatusError as error:
         return error.message.partition("Forbidden: ")[2], asked.question
     return "", asked.question

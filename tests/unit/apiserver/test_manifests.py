@@ -18,7 +18,7 @@ from apiserver.webhooks.hooks import Asked, Hooks
 from serving.config_file import GROUP as CONFIGURATION
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects, info
-from tests.unit.apiserver.test_admission import request
+from tests.unit.apiserver.test_admission import parts, request
 
 GROUP = "admissionregistration.k8s.io"
 WEBHOOKS, POLICIES = "validatingwebhookconfigurations", "validatingadmissionpolicies"
@@ -101,7 +101,7 @@ def test_what_is_refused_of_policies(objects: tuple[Obj, ...], complaint: str) -
 
 
 def policies() -> ValidatingPolicies:
-    return ValidatingPolicies(MemoryObjects(), Catalog(), None)  # type: ignore[arg-type]
+    return ValidatingPolicies(parts(MemoryObjects()))
 
 
 def test_the_configuration_names_the_folders(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
@@ -146,7 +146,7 @@ def test_webhooks_of_files_come_first_and_judge_what_configures_admission() -> N
 
 async def test_policies_of_files_judge_policies_and_know_no_others() -> None:
     objects = MemoryObjects()
-    plugin = ValidatingPolicies(objects, Catalog(), None)  # type: ignore[arg-type]
+    plugin = ValidatingPolicies(parts(objects))
     objects.put(BINDINGS, "b", "", GROUP, spec=binding()["spec"])
     objects.put(POLICIES, "api", "", GROUP, spec=policy()["spec"])
     objects.put(BINDINGS, "api", "", GROUP, spec=binding("api")["spec"])

@@ -120,7 +120,13 @@ class WebhookClient:
             raise WebhookError(f'Post "{url}": {describe(error, address.authority, hook.server_name)}') from error
         except ValueError as error:
             raise WebhookError(f'Post "{url}": {error}') from error
-        return _answer(status, data)
+        found = json_object(data)
+        if not 200 <= status <= 206:
+            refusal = data[:2048].decode("utf-8", "replace") if found is None else found
+            raise WebhookError(errors.from_body(status, refusal).message)
+        if found is None:
+            raise WebhookError("the answer is not a JSON object")
+        return found
 
     async def close(self) -> None:
         for one in self._connections.values():
@@ -180,14 +186,10 @@ async def _post(
         await reply.close()
 
 
-def _answer(status: int, data: bytes) -> Obj:
+def json_object(data: bytes) -> Obj | None:
+    """None if another server's answer is anything else."""
     try:
         found = orjson.loads(data)
     except orjson.JSONDecodeError:
-        found = None
-    if not 200 <= status <= 206:
-        said = found if isinstance(found, dict) else data[:2048].decode("utf-8", "replace")
-        raise WebhookError(errors.from_body(status, said).message)
-    if not isinstance(found, dict):
-        raise WebhookError("the answer is not a JSON object")
-    return found
+        return None
+    return found if isinstance(found, dict) else None

@@ -12,7 +12,7 @@ import msgspec
 import orjson
 
 from apimachinery import Obj, errors
-from apiserver.webhooks.client import WebhookError
+from apiserver.webhooks.client import WebhookError, json_object
 from apiserver.webhooks.services import DEADLINE, describe
 from component_base.clock import Clock
 from component_base.durations import format_duration
@@ -97,11 +97,8 @@ class ReviewClient:
             raise
         if response.status_code in (429, 500, 502, 503, 504):
             raise _Momentary(errors.from_body(response.status_code, response.text[:1024]).message)
-        try:
-            found = orjson.loads(response.content) if len(response.content) <= MAX_ANSWER_BYTES else None
-        except orjson.JSONDecodeError:
-            found = None
-        if not 200 <= response.status_code < 300 or not isinstance(found, dict):
+        found = json_object(response.content) if len(response.content) <= MAX_ANSWER_BYTES else None
+        if not 200 <= response.status_code < 300 or found is None:
             raise WebhookError(f"{response.url} answers with {response.status_code} and no review")
         if any(found.get(name, review[name]) != review[name] for name in ("apiVersion", "kind")):
             raise WebhookError(f"{response.url} answers with {found.get('kind')} in {found.get('apiVersion')}")

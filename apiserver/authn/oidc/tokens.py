@@ -9,12 +9,11 @@ import logging
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-import orjson
-
 from apiserver.authn.chain import TokenIdentity, TokenRefused
 from apiserver.authn.oidc.claims import Mapper
 from apiserver.authn.oidc.configuration import JwtAuthenticator
 from apiserver.authn.service_account import check_times, strings
+from apiserver.webhooks.client import json_object
 from component_base import server_trust
 from component_base.clock import Clock
 from component_base.jwt import Unverified, is_signed, parse
@@ -175,12 +174,8 @@ class OidcIssuer:
         self._problem, self._next = "", self._clock.monotonic() + _PAUSE_SECONDS
 
     async def _json(self, url: str) -> dict[str, Any]:
-        text = await self.get(url)
-        try:
-            found = orjson.loads(text)
-        except orjson.JSONDecodeError:
-            found = None
-        if not isinstance(found, dict):
+        found = json_object(await self.get(url))
+        if found is None:
             raise TokenRefused(f"{url} answers with no JSON object")
         return found
 

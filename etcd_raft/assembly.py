@@ -6,7 +6,6 @@ top of a node. Everything that can fail is opened before the member contacts oth
 
 import asyncio
 import fcntl
-import logging
 import os
 import ssl
 from collections.abc import Callable, Sequence
@@ -36,8 +35,6 @@ from etcd_raft.transport.questions import PEER_STORE, PeerQuestions
 from etcd_raft.transport.receiving import PeerHandler
 from etcd_raft.wal.filesystem import DiskFileSystem
 from etcd_raft.wal.records import CorruptionError
-
-log = logging.getLogger(__name__)
 
 GRPC_OVERHEAD_BYTES = 512 * 1024
 

@@ -143,15 +143,12 @@ class Priority(Plugin):
             raise refuse(request, f"PriorityClass {name} is already marked as default. Only one default can exist")
 
     async def _resolve(self, request: AdmissionRequest, name: str) -> tuple[str, int, str]:
-        if not name:
-            default = self._default()
-            if default is None:
-                return "", 0, "PreemptLowerPriority"
-            return default["metadata"]["name"], default["value"], default.get("preemptionPolicy") or ""
-        found = await self._objects.find(PRIORITY_CLASSES, "", name)
-        if found is None:
+        found = await self._objects.find(PRIORITY_CLASSES, "", name) if name else self._default()
+        if found is None and name:
             raise refuse(request, f"no PriorityClass with name {name} was found")
-        return name, found["value"], found.get("preemptionPolicy") or ""
+        if found is None:
+            return "", 0, "PreemptLowerPriority"
+        return found["metadata"]["name"], found["value"], found.get("preemptionPolicy") or ""
 
     def _default(self) -> Obj | None:
         """The default PriorityClass. A race can leave several; then the lowest counts."""

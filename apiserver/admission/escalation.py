@@ -45,7 +45,7 @@ class EscalationCheck(Plugin):
         if await self._may(request, "escalate", request.info.plural, name):
             return
         self._confirm(request, [AccessRule.of(rule) for rule in role.get("rules") or ()])
-        if _aggregates(role) or _aggregates(request.old):
+        if any((one.get("aggregationRule") or {}).get("clusterRoleSelectors") for one in (role, request.old or {})):
             try:
                 self._confirm(request, EVERYTHING)
             except StatusError:
@@ -67,10 +67,6 @@ class EscalationCheck(Plugin):
         if problems:
             why += f"; resolution errors: {aggregate(problems)}"
         raise refuse(request, why)
-
-
-def _aggregates(role: Obj | None) -> bool:
-    return bool(role and (role.get("aggregationRule") or {}).get("clusterRoleSelectors"))
 
 
 def only_for_the_collector(new: Obj, old: Obj) -> bool:

@@ -2,7 +2,7 @@
 LimitRange.
 """
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
 from typing import Any
 
@@ -57,22 +57,15 @@ def set_defaults(pod: Obj, limit_range: Obj) -> None:
     for word, key in (("container", "containers"), ("init container", "initContainers")):
         for container in spec.get(key) or ():
             for kind, field, defaults in (("request", "requests", requests), ("limit", "limits", limits)):
-                added = _complete(container, field, defaults)
-                if added:
+                present = (container.get("resources") or {}).get(field) or {}
+                if added := {name: amount for name, amount in defaults.items() if name not in present}:
+                    container["resources"] = {**(container.get("resources") or {}), field: {**present, **added}}
                     notes.append(f"{', '.join(sorted(added))} {kind} for {word} {container['name']}")
     if notes:
         if spec.get("resources"):
             pod_resources.default_pod_level(spec)  # the containers' new requests count for the whole pod, too
         text = f"LimitRanger plugin set: {'; '.join(notes)}"
         pod["metadata"]["annotations"] = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: text}
-
-
-def _complete(container: Obj, field: str, defaults: Mapping[str, Any]) -> list[str]:
-    present = (container.get("resources") or {}).get(field) or {}
-    added = {name: amount for name, amount in defaults.items() if name not in present}
-    if added:
-        container["resources"] = {**(container.get("resources") or {}), field: {**present, **added}}
-    return list(added)
 
 
 def judge_pod(pod: Obj, limit_range: Obj) -> Iterator[str]:

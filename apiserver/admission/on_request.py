@@ -11,10 +11,11 @@ from collections.abc import Iterator
 from typing import Any
 
 from apimachinery import Obj
-from apimachinery.fields import Path, aggregate, not_supported
+from apimachinery.fields import SPEC, Path, aggregate, not_supported
 from apimachinery.gvk import split_api_version
 from apiserver.admission.chain import CORE, PODS, Parts, Plugin, refuse
 from apiserver.ports import AdmissionRequest, Attributes, Operation
+from kinds.podspec.validation import each_container
 from kinds.rbac.rules import ALL
 
 
@@ -23,12 +24,9 @@ class DenyServiceExternalIPs(Plugin):
     is_default = False
 
     async def validate(self, request: AdmissionRequest) -> None:
-        if _addresses(request.obj) - _addresses(request.old):
+        new, old = (((obj or {}).get("spec") or {}).get("externalIPs") or () for obj in (request.obj, request.old))
+        if set(new) - set(old):
             raise refuse(request, "Use of external IPs is denied by admission control.")
-
-
-def _addresses(service: Obj | None) -> set[str]:
-    return set(((service or {}).get("spec") or {}).get("externalIPs") or ())
 
 
 log = logging.getLogger(__name__)
@@ -73,23 +71,16 @@ class AlwaysPullImages(Plugin):
 
 def _policies(request: AdmissionRequest) -> Iterator[tuple[Path, Obj, str]]:
     """Each pull policy of the pod: path, object, name of the field. Nothing if an update brings no new image."""
-    containers = list(_containers(request.new))
+    containers = list(each_container(request.new.get("spec") or {}, SPEC))
     if request.operation is Operation.UPDATE:
-        before = {container.get("image") for _, container in _containers(request.old or {})}
-        if all(container.get("image") in before for _, container in containers):
+        before = {one.get("image") for one, _ in each_container((request.old or {}).get("spec") or {}, SPEC)}
+        if all(container.get("image") in before for container, _ in containers):
             return
-    for place, container in containers:
+    for container, place in containers:
         yield place, container, "imagePullPolicy"
     for index, volume in enumerate((request.new.get("spec") or {}).get("volumes") or ()):
         if volume.get("image") is not None:
             yield Path("spec", "volumes").index(index).child("image"), volume["image"], "pullPolicy"
-
-
-def _containers(pod: Obj) -> Iterator[tuple[Path, Obj]]:
-    spec = pod.get("spec") or {}
-    for field in ("initContainers", "containers", "ephemeralContainers"):
-        for index, container in enumerate(spec.get(field) or ()):
-            yield Path("spec", field).index(index), container
 
 
 class OwnerReferencesPermissionEnforcement(Plugin):
@@ -97,30 +88,21 @@ class OwnerReferencesPermissionEnforcement(Plugin):
     is_default = False
 
     async def validate(self, request: AdmissionRequest) -> None:
-        new, old = _owners(request.obj), _owners(request.old)
+        metadata = ((obj or {}).get("metadata") or {} for obj in (request.obj, request.old))
+        new, old = (list(one.get("ownerReferences") or ()) for one in metadata)
         if new == old:
             return
         if request.operation is Operation.UPDATE:
-            await self._check_deletion(request)
+            info, place = request.info, {"namespace": request.namespace, "name": request.name}
+            question = Attributes(request.user, "delete", "", info.group, info.version, info.plural, **place)
+            if not await self._allowed(question):
+                raise refuse(request, "cannot set an ownerRef on a resource you can't delete")
         known = {one.get("uid") for one in old if one.get("blockOwnerDeletion")}
         blocking = [one for one in new if one.get("blockOwnerDeletion") and one.get("uid") not in known]
         anything = Attributes(request.user, "update", "", ALL, ALL, ALL, "finalizers", name=ALL)
         if blocking and not await self._allowed(anything):
             for owner in blocking:
                 await self._check_blocking(request, owner)
-
-    async def _check_deletion(self, request: AdmissionRequest) -> None:
-        question = Attributes(
-            request.user,
-            "delete",
-            group=request.info.group,
-            version=request.info.version,
-            resource=request.info.plural,
-            namespace=request.namespace,
-            name=request.name,
-        )
-        if not await self._allowed(question):
-            raise refuse(request, "cannot set an ownerRef on a resource you can't delete")
 
     async def _check_blocking(self, request: AdmissionRequest, owner: dict[str, Any]) -> None:
         group, version = split_api_version(owner.get("apiVersion") or "")
@@ -140,7 +122,3 @@ class OwnerReferencesPermissionEnforcement(Plugin):
         )
         if not await self._allowed(question):
             raise refuse(request, f"{start} if an ownerReference refers to a resource you can't set finalizers on")
-
-
-def _owners(obj: Obj | None) -> list[dict[str, Any]]:
-    return list(((obj or {}).get("metadata") or {}).get("ownerReferences") or ())

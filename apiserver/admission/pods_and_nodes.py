@@ -92,19 +92,15 @@ class PodResizeValidator(_AsksNode):
         if system != "linux":
             why = f"pod resize is only supported on linux nodes, node {quote(name)} is {quote(system)}"
             raise _because(refuse(request, why), "UnsupportedPlatform")
-        if short := _shortages(pod, node):
+        wanted, there = requests(pod), amounts((node.get("status") or {}).get("allocatable"))
+        short = []
+        for resource, count in (("cpu", Quantity.milli_value), ("memory", Quantity.value)):
+            asked, has = wanted.get(resource, _NONE), there.get(resource, _NONE)
+            if asked > has:
+                short.append(f"{resource}, requested: {count(asked)}, allocatable: {count(has)}")
+        if short:
             why = f"node didn't have enough allocatable resources: {'; '.join(short)}"
             raise _because(refuse(request, why), "NodeCapacity")
-
-
-def _shortages(pod: Obj, node: Obj) -> list[str]:
-    wanted, there = requests(pod), amounts((node.get("status") or {}).get("allocatable"))
-    found = []
-    for name, count in (("cpu", Quantity.milli_value), ("memory", Quantity.value)):
-        asked, has = wanted.get(name, _NONE), there.get(name, _NONE)
-        if asked > has:
-            found.append(f"{name}, requested: {count(asked)}, allocatable: {count(has)}")
-    return found
 
 
 def _because(error: StatusError, reason: str) -> StatusError:

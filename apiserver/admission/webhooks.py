@@ -144,9 +144,7 @@ class MutatingWebhooks(Webhooks):
         turn.begin(request)
         for index, invocation in enumerate(candidates):
             hook = invocation.hook
-            if not await self._concerns(invocation, request):
-                continue
-            if request.again and hook.key not in turn.due:
+            if not await self._concerns(invocation, request) or (request.again and hook.key not in turn.due):
                 continue
             if await self._change(invocation, request, index):
                 turn.all_again()

@@ -109,16 +109,9 @@ def audiences(values: Values) -> tuple[str, ...]:
 
 
 def header_names(values: Values) -> HeaderNames:
-    def lower(name: str) -> tuple[str, ...]:
-        return tuple(text.lower() for text in values[name])
-
-    return HeaderNames(
-        lower("requestheader-username-headers"),
-        lower("requestheader-uid-headers"),
-        lower("requestheader-group-headers"),
-        lower("requestheader-extra-headers-prefix"),
-        values["requestheader-allowed-names"],
-    )
+    flags = "username-headers", "uid-headers", "group-headers", "extra-headers-prefix"
+    username, uid, group, extra = (tuple(text.lower() for text in values[f"requestheader-{flag}"]) for flag in flags)
+    return HeaderNames(username, uid, group, extra, values["requestheader-allowed-names"])
 
 
 def client_ca_files(values: Values) -> tuple[str, ...]:

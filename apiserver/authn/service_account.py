@@ -140,7 +140,14 @@ class ServiceAccountTokens:
             raise TokenRefused("a claim is missing, or sub is not the account's name")
         if self.lookup:
             secret = await self._check_secret(namespace, secret_name, token)
-            await self._check_account(namespace, name, uid)
+            account = await self.objects.find(require("v1", "serviceaccounts"), namespace, name)
+            if account is None:
+                raise TokenRefused(f'serviceaccounts "{name}" not found')
+            if "deletionTimestamp" in account["metadata"]:
+                raise TokenRefused(f"ServiceAccount {namespace}/{name} has been deleted")
+            actual = account["metadata"].get("uid", "")
+            if actual != uid:
+                raise TokenRefused(f"ServiceAccount UID ({actual}) does not match claim ({uid})")
             await self._note_use(secret)
             if (secret["metadata"].get("labels") or {}).get(INVALID_SINCE_LABEL):
                 raise TokenRefused(
@@ -157,16 +164,6 @@ class ServiceAccountTokens:
         if not hmac.compare_digest(stored, token.encode()):
             raise TokenRefused("Token does not match server's copy")
         return secret
-
-    async def _check_account(self, namespace: str, name: str, uid: str) -> None:
-        account = await self.objects.find(require("v1", "serviceaccounts"), namespace, name)
-        if account is None:
-            raise TokenRefused(f'serviceaccounts "{name}" not found')
-        if "deletionTimestamp" in account["metadata"]:
-            raise TokenRefused(f"ServiceAccount {namespace}/{name} has been deleted")
-        actual = account["metadata"].get("uid", "")
-        if actual != uid:
-            raise TokenRefused(f"ServiceAccount UID ({actual}) does not match claim ({uid})")
 
     async def _note_use(self, secret: Obj) -> None:
         """Notes once a day that the token was used, so that administrators see which Secrets are still needed."""

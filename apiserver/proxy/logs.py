@@ -2,7 +2,7 @@
 
 from __future__ import annotations  # or they would load httpx
 
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from urllib.parse import urlencode
 
@@ -96,22 +96,22 @@ def kubelet_query(name: str, pairs: Sequence[tuple[str, str]]) -> list[tuple[str
     asked = dict(reversed(pairs))
     query = [(key, "true") for key in ("follow", "previous", "timestamps") if is_true(asked.get(key))]
     found: list[FieldError] = []
-    at_least: tuple[tuple[str, Callable[[int], bool], str], ...] = (
-        ("tailLines", lambda number: number >= 0, "must be greater than or equal to 0"),
-        ("limitBytes", lambda number: number >= 1, "must be greater than 0"),
-        ("sinceSeconds", lambda number: number >= 1, "must be greater than 0"),
-    )
-    for key, fits, detail in at_least:
+    for key, least in (("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)):
         if not asked.get(key):
             continue
         number = whole_number(asked[key])
-        if not fits(number):
+        if number < least:
+            detail = "must be greater than 0" if least else "must be greater than or equal to 0"
             found.append(invalid(Path(key), number, detail))
         query.append((key, str(number)))
     if asked.get("sinceTime"):
         if asked.get("sinceSeconds"):
             found.append(forbidden(Path(""), "at most one of `sinceTime` or `sinceSeconds` may be specified"))
-        query.append(("sinceTime", timestamps.format(_time(asked["sinceTime"]))))
+        try:
+            since = timestamps.parse(asked["sinceTime"])
+        except ValueError as error:
+            raise errors.bad_request(str(error)) from None
+        query.append(("sinceTime", timestamps.format(since)))
     stream = asked.get("stream") or "All"
     if stream not in STREAMS:
         found.append(not_supported(Path("stream"), stream, STREAMS))
@@ -122,10 +122,3 @@ def kubelet_query(name: str, pairs: Sequence[tuple[str, str]]) -> list[tuple[str
     if stream != "All":
         query.append(("stream", stream))
     return query
-
-
-def _time(text: str) -> float:
-    try:
-        return timestamps.parse(text)
-    except ValueError as error:
-        raise errors.bad_request(str(error)) from None

@@ -17,6 +17,7 @@ from apiserver.webhooks.services import Address, describe, port_name
 from component_base import server_trust
 from component_base.late_httpx import httpx
 from component_base.rng import Rng
+from kinds.podspec.validation import CONTAINER_FIELDS
 from kinds.resources import require
 
 
@@ -122,11 +123,7 @@ class Locator:
 def choose_container(pod: Obj, wanted: str) -> str:
     """The requested container, or the only one. Raises StatusError 400."""
     spec, name = pod["spec"], pod["metadata"]["name"]
-    everything = [
-        container["name"]
-        for key in ("initContainers", "containers", "ephemeralContainers")
-        for container in spec.get(key) or ()
-    ]
+    everything = [container["name"] for key in CONTAINER_FIELDS for container in spec.get(key) or ()]
     if wanted:
         if wanted not in everything:
             raise errors.bad_request(f"container {wanted} is not valid for pod {name}")

@@ -55,7 +55,7 @@ def validate_update(claim: Obj, old: Obj) -> Errors:
         yield invalid(Path("metadata").child("annotations", CLASS_ANNOTATION), now or "", IMMUTABLE)
     if moved or (named is not None and named_before is None and was in {None, named}):
         spec["storageClassName"] = named_before
-    amounts, amounts_before = _requests(spec), _requests(before)
+    amounts, amounts_before = ((one.get("resources") or {}).get("requests") or {} for one in (spec, before))
     new_size, old_size = (Quantity.parse(one.get("storage") or "0") for one in (amounts, amounts_before))
     if (claim.get("status") or {}).get("phase") == "Bound":
         if amounts:
@@ -75,10 +75,6 @@ def validate_update(claim: Obj, old: Obj) -> Errors:
         what = "nil" if attributes is None else "empty string"
         detail = f"update to {what} is forbidden when status.currentVolumeAttributesClassName is not nil"
         yield forbidden(SPEC.child("volumeAttributesClassName"), detail)
-
-
-def _requests(spec: Obj) -> Obj:
-    return (spec.get("resources") or {}).get("requests") or {}
 
 
 def validate_status(claim: Obj, old: Obj) -> Errors:

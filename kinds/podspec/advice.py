@@ -10,6 +10,7 @@ from apimachinery.quantity import Quantity
 from kinds.parts import node_labels
 from kinds.parts.addresses import address
 from kinds.podspec.security import APP_ARMOR_DETAIL, APP_ARMOR_PREFIX, SECCOMP_CONTAINER, SECCOMP_POD
+from kinds.podspec.validation import each_container
 
 #: Deprecated or removed types of volumes.
 OLD_VOLUMES = {
@@ -60,7 +61,6 @@ _OLD_ANNOTATIONS = {
 
 _SECCOMP_DETAIL = 'non-functional in v1.27+; use the "seccompProfile" field instead'
 _MATCHES_NOTHING = "a null labelSelector results in matching no pod"
-_FIELDS = ("initContainers", "containers", "ephemeralContainers")
 _REMARKABLE = frozenset(
     {
         "affinity", "dnsConfig", "hostAliases", "imagePullSecrets", "initContainers", "nodeSelector", "overhead",
@@ -109,9 +109,7 @@ def pod_spec(spec: Obj, annotations: Obj, path: Path | None) -> Warnings:
         return
     above = path or Path()
     place = above.child("spec")
-    containers = [
-        (one, place.child(field).index(index)) for field in _FIELDS for index, one in enumerate(spec.get(field) or ())
-    ]
+    containers = list(each_container(spec, place))
     yield from _scheduling(spec, place)
     if annotations:
         where = above.child("metadata", "annotations")

@@ -77,7 +77,10 @@ class PodSecurity(Plugin):
             pod = (pod or {}).get(key)
         if not pod or self._exempts(request, pod):
             return
-        policy, refusal = await self._policy(request.namespace), ""
+        namespace = await self._objects.find(require("v1", "namespaces"), "", request.namespace)
+        if namespace is None:
+            raise errors.internal(f"failed to lookup namespace {quote(request.namespace)}")
+        policy, refusal = policy_of(namespace["metadata"].get("labels") or {}, self._defaults)[0], ""
         if kind == (CORE, "pods"):
             request.annotations[ENFORCED] = str(policy.enforce)
             if not policy.is_void and request.old is not None and not _differs(pod, request.old):
@@ -104,12 +107,6 @@ class PodSecurity(Plugin):
             request.annotations[EXEMPT] = reason
             _exemptions.add(*_about(request))
         return bool(reason)
-
-    async def _policy(self, namespace: str) -> PodSecurityLevels:
-        found = await self._objects.find(require("v1", "namespaces"), "", namespace)
-        if found is None:
-            raise errors.internal(f"failed to lookup namespace {quote(namespace)}")
-        return policy_of(found["metadata"].get("labels") or {}, self._defaults)[0]
 
     async def _validate_namespace(self, request: AdmissionRequest, namespace: Obj) -> None:
         policy, wrong = policy_of(namespace["metadata"].get("labels") or {}, self._defaults)

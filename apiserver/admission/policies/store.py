@@ -211,7 +211,11 @@ class Store(Generic[P]):
         """All parameters that a binding names; the policy is evaluated once with each. Raises _Problem."""
         if info is None or ref is None:
             return (None,)
-        namespace = self._param_namespace(info, ref, request)
+        namespace = str(ref.get("namespace") or (request.namespace if info.namespaced else ""))
+        if namespace and not info.namespaced:
+            raise _Problem("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
+        if info.namespaced and not namespace:
+            raise _Problem("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")
         name, selector = ref.get("name"), ref.get("selector")
         found: list[Obj | None] = []
         if name:
@@ -228,13 +232,3 @@ class Store(Generic[P]):
         if not found and ref.get("parameterNotFoundAction") == "Deny":
             raise _Problem("no params found for policy binding with `Deny` parameterNotFoundAction")
         return found
-
-    def _param_namespace(self, info: ResourceInfo, ref: Obj, request: AdmissionRequest) -> str:
-        given = str(ref.get("namespace") or "")
-        if not info.namespaced:
-            if given:
-                raise _Problem("paramRef.namespace must not be provided for a cluster-scoped `paramKind`")
-            return ""
-        if given or request.namespace:
-            return given or request.namespace
-        raise _Problem("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")

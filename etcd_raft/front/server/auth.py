@@ -9,7 +9,7 @@ from component_base.rpc import CallContext
 from component_base.varints import sized
 from etcd_raft.front.server.access import Access, unary
 from etcd_raft.store import requests
-from etcd_raft.store.auth.accounts import ROOT, Role
+from etcd_raft.store.auth.accounts import ROOT
 from etcd_raft.store.auth.credentials import hash_password, is_password
 from etcd_raft.store.refusals import refused
 from skiff_pb.etcd import rpc_pb2
@@ -110,7 +110,9 @@ class AuthService:
         user = accounts.users.get(caller.user) if caller is not None else None
         if user is None or request.role not in user.roles:
             accounts.check_admin(caller)
-        permissions = _permissions(accounts.role(request.role))
+        permissions = [each.message() for each in accounts.role(request.role).permissions]
+        if request.role == ROOT:
+            permissions = [rpc_pb2.Permission(permType=rpc_pb2.Permission.READWRITE, key=b"", range_end=b"\0")]
         return rpc_pb2.AuthRoleGetResponse(header=self.access.header_message(), perm=permissions)
 
     @unary
@@ -119,9 +121,3 @@ class AuthService:
         self.access.check_admin(context)
         roles = sorted(self.access.store.accounts.roles)
         return rpc_pb2.AuthRolesResponse(header=self.access.header_message(), roles=roles)
-
-
-def _permissions(role: Role) -> list[rpc_pb2.Permission]:
-    if role.name == ROOT:
-        return [rpc_pb2.Permission(permType=rpc_pb2.Permission.READWRITE, key=b"", range_end=b"\0")]
-    return [each.message() for each in role.permissions]

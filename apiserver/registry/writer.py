@@ -294,7 +294,7 @@ class Writer:
             if write.manage is not None:
                 write.manage(info, new, old, subresource)
             return await self._replace(info, entry, new, write)
-        size = max(write.size, len(entry.data))
+        size = max(write.size, len(entry.kept))
         new = await versions.decided(info, partial(_complete, new, old, subresource, write), size)
         await write.turn
         asked, info = info, info.stable or info

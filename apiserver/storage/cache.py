@@ -6,6 +6,7 @@ Everything here runs on the event loop's thread and never waits: the feed applie
 import logging
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from operator import attrgetter
 from typing import Any
 
 from msgspec import Struct
@@ -15,7 +16,7 @@ from apimachinery import Obj, errors
 from apimachinery.fields import quote
 from apiserver.encryption.store import UNREADABLE
 from apiserver.storage import encoding
-from apiserver.storage.encoding import Fields, Indexer, Labels, Summary
+from apiserver.storage.encoding import Fields, Indexer, Labels, Packed, Summary
 from kubeclient.etcd3 import KeyValue
 
 log = logging.getLogger(__name__)
@@ -29,6 +30,9 @@ WINDOW_SECONDS = 75.0
 WINDOW_BYTES = 256 * 1024
 OLD_SECONDS = 300.0
 OLD_BYTES = WINDOW_BYTES // 4
+#: A resource with more objects than this has those compressed that do not change, each worker having a copy of all.
+#: So many neighbours share a model. zlib looks back for 32 KB, so larger objects would not find theirs.
+PACK_ABOVE, PACKED_TOGETHER, PACKED_BYTES = 20_000, 32, 30_000
 
 #: Why an object cannot be read whose version its definition no longer has; only that kind's users have to know.
 LOST = "request to convert CR from an invalid group/version: "
@@ -43,13 +47,18 @@ class CacheEntry(Struct, gc=False, eq=False):
     """
 
     key: str
-    data: bytes
+    kept: bytes | Packed
     revision: int
     summary: Summary
     lease: int = 0
     #: The stored bytes differ from these (an older version, say) until the next write.
     stale: bool = False
     _object: Obj | None = None
+
+    @property
+    def data(self) -> bytes:
+        """The object as JSON, with its resourceVersion."""
+        return self.kept if isinstance(self.kept, bytes) else self.kept.unpack()
 
     @property
     def namespace(self) -> str:
@@ -165,7 +174,9 @@ class Lookup:
 
 
 def total(entries: Sequence[CacheEntry]) -> tuple[int, int]:
-    return sum([len(one.data) for one in entries]), sum([one.data.index(b'"metadata"') - 1 for one in entries])
+    kept = [one.kept for one in entries]
+    heads = [one.index(b'"metadata"') if isinstance(one, bytes) else one.head for one in kept]
+    return sum(map(len, kept)), sum(heads) - len(heads)
 
 
 def initializing(why: str) -> errors.StatusError:
@@ -196,6 +207,8 @@ class ResourceCache:
         #: Whether it has each change as soon as the feed has.
         self.is_in_step = True
         self._loaded_at = 0
+        #: `pack` has tried all entries up to the first revision, and will next try those up to the second.
+        self._packing = 0, 0
         self._listeners: list[Listener] = []
         self._pending: list[tuple[str, bytes | None, int, int, float]] = []
         self.is_read_again = False
@@ -261,7 +274,7 @@ class ResourceCache:
         self.changes.clear()
         self._window_bytes = 0
         self.floor = self.revision = began or revision  # not that of the newest entry: a deletion may have followed
-        self._loaded_at = revision
+        self._loaded_at, self._packing = revision, (0, revision)
         self.loaded, self.is_read_again = True, False
         for reset in list(self.resets):
             reset()
@@ -277,7 +290,7 @@ class ResourceCache:
     ) -> None:
         for key, entry in fresh.items():
             previous = old.get(key)
-            if previous is None or previous.data != entry.data:
+            if previous is None or (previous is not entry and previous.data != entry.data):
                 self._tell(Change(MODIFIED if previous else ADDED, entry, previous, entry.revision, now))
         for key, previous in old.items():
             if key not in fresh:
@@ -316,7 +329,7 @@ class ResourceCache:
             lookup.move(key, previous, entry)
         self.revision = revision
         self.changes.append(change)
-        self._window_bytes += len(change.entry.data)
+        self._window_bytes += len(change.entry.kept)
         self.forget(now)
         self._tell(change)
         if previous is not None:
@@ -347,8 +360,23 @@ class ResourceCache:
             or (now - changes[0].seen > OLD_SECONDS and self._window_bytes > OLD_BYTES)
         ):
             oldest = changes.popleft()
-            self._window_bytes -= len(oldest.entry.data)
+            self._window_bytes -= len(oldest.entry.kept)
             self.floor = oldest.revision
+
+    def pack(self) -> Iterator[None]:
+        """Compresses the entries that have not changed since the last call. Others may run at each yield."""
+        after, until = self._packing
+        self._packing = until if len(self.entries) > PACK_ABOVE else after, max(until, self.revision)
+        if self._packing[0] == after:
+            return
+        due = [one for one in dict.values(self.entries) if after < one.revision <= until]
+        due.sort(key=attrgetter("key"))  # replicas have neighbouring names
+        for start in range(0, len(due), PACKED_TOGETHER):
+            like = b""
+            for entry in due[start : start + PACKED_TOGETHER]:
+                if isinstance(data := entry.kept, bytes) and len(data) <= PACKED_BYTES:
+                    entry.kept = encoding.pack(data, like) if like else (like := data)
+            yield
 
     def _tell(self, change: Change) -> None:
         for listener in list(self._listeners):

@@ -6,9 +6,9 @@ resourceVersion is the key's revision, which is inserted into the bytes when the
 
 import re
 import sys
+import zlib
 from collections.abc import Callable, Mapping
 from typing import Any
-from zlib import adler32
 
 import msgspec
 import orjson
@@ -54,7 +54,7 @@ def with_revision(value: bytes, revision: int) -> bytes:
 def equal(one: bytes, other: bytes) -> bool:
     """Whether both have the same contents. The order of members does not count, since each client has its own."""
     # The low half of Adler-32 is the sum of the bytes, in any order. It tells most renewed Leases apart.
-    if one == other or len(one) != len(other) or (adler32(one) - adler32(other)) & 0xFFFF:
+    if one == other or len(one) != len(other) or (zlib.adler32(one) - zlib.adler32(other)) & 0xFFFF:
         return one == other
     return same(decode(one), decode(other))
 
@@ -73,6 +73,30 @@ def replace_revision(data: bytes, revision: int) -> bytes:
     assert old is not None, data[:120]
     comma = b"," if old.group().endswith(b",") else b""
     return b'%b"resourceVersion":"%d"%b%b' % (data[:end], revision, comma, data[old.end() :])
+
+
+class Packed(Struct, gc=False, frozen=True):
+    """An object's bytes, compressed by what they have in common with `like`. `len` is that of the plain bytes."""
+
+    like: bytes
+    deflated: bytes
+    size: int
+    #: Where "metadata" begins. A list's length is known without unpacking its items.
+    head: int
+
+    def __len__(self) -> int:
+        return self.size
+
+    def unpack(self) -> bytes:
+        return zlib.decompressobj(-zlib.MAX_WBITS, self.like).decompress(self.deflated)
+
+
+def pack(data: bytes, like: bytes) -> bytes | Packed:
+    """The same bytes unless that saves half of them. For a pod it takes 30 µs, and to unpack it 2."""
+    # With a Huffman code of its own, each would take twice as long to unpack.
+    stream = zlib.compressobj(4, zlib.DEFLATED, -zlib.MAX_WBITS, 4, zlib.Z_FIXED, like)
+    deflated = stream.compress(data) + stream.flush()
+    return Packed(like, deflated, len(data), data.index(b'"metadata"')) if 2 * len(deflated) < len(data) else data
 
 
 #: How many different sets of labels and fields per resource are shared between entries.

@@ -193,6 +193,8 @@ class Feed:
             now = self._clock.monotonic()
             for cache in list(self._caches.values()):
                 cache.forget(now)
+                for _ in cache.pack():
+                    await asyncio.sleep(0)
             forget_decoded()
             self.read_again()
 

@@ -190,7 +190,7 @@ class Renderer:
 def _batches(entries: list[CacheEntry], most: int = BATCH_BYTES) -> Iterator[list[CacheEntry]]:
     start = size = 0
     for end, entry in enumerate(entries, 1):
-        size += len(entry.data)
+        size += len(entry.kept)
         if size >= most:
             yield entries[start:end]
             start, size = end, 0
@@ -202,7 +202,7 @@ def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: 
     """Joins larger batches, since nothing is decoded; each byte is copied once. See `Renderer._item` for `is_typed`."""
     before = opening
     for batch in _batches(entries, STORED_BATCH_BYTES):
-        members = [memoryview(one.data)[1 if is_typed else one.data.index(b'"metadata"') :] for one in batch]
+        members = [memoryview(data := one.data)[1 if is_typed else data.index(b'"metadata"') :] for one in batch]
         members[0] = memoryview(before + b"{" + members[0])
         yield b",{".join(members)
         before = b","

@@ -1,0 +1,88 @@
+"""A large resource keeps its lasting objects compressed, and no reader can tell."""
+
+import asyncio
+from typing import Any
+
+import pytest
+
+from apiserver.request.head import Representation
+from apiserver.storage.cache import Change, Item, ResourceCache
+from apiserver.storage.encoding import Indexer, Packed
+from apiserver.storage.feed import TIDY_SECONDS, Feed
+from apiserver.storage.listing import ListQuery, page
+from apiserver.verbs.render import Renderer
+from kinds.resources import require
+from tests.manual_clock import ManualClock
+from tests.steps import lines_run
+from tests.unit.apiserver.test_storage import value
+from tests.waiting import until
+
+MAPS = require("v1", "configmaps")
+ITEMS: list[Item] = [(f"a/{n:03}", value(f"{n:03}", "a", app="web" * 20), n + 1, 0) for n in range(96)]
+
+
+@pytest.fixture
+def cache(monkeypatch: pytest.MonkeyPatch) -> ResourceCache:
+    monkeypatch.setattr("apiserver.storage.cache.PACK_ABOVE", 90)
+    made = ResourceCache("/registry/configmaps/", Indexer())
+    made.load(ITEMS, 100, 0.0)
+    return made
+
+
+def plain_after_packing(cache: ResourceCache) -> list[str]:
+    list(cache.pack())
+    return [one.name for one in cache.within("") if not isinstance(one.kept, Packed)]
+
+
+def test_only_models_and_what_has_just_changed_stay_plain(cache: ResourceCache) -> None:
+    for revision, (key, data, *_) in enumerate(ITEMS[-2:], 101):
+        cache.apply(key, data, revision, 0, 0.0)
+    assert plain_after_packing(cache) == ["000", "032", "064", "094", "095"]
+    assert plain_after_packing(cache) == ["000", "032", "064", "094"]
+    assert lines_run(lambda: list(cache.pack())) < 20, "at rest it looks at no entry"
+
+
+def test_a_resource_is_packed_only_when_it_has_grown_large(cache: ResourceCache) -> None:
+    cache.load(ITEMS[:90], 100, 0.0)
+    assert len(plain_after_packing(cache)) == 90
+    cache.apply(*ITEMS[90][:2], 101, 0, 0.0)
+    assert plain_after_packing(cache) == ["000", "032", "064", "090"]
+
+
+@pytest.mark.parametrize("transform", ["", "Table", "PartialObjectMetadataList"])
+def test_lists_and_their_lengths_stay_the_same(cache: ResourceCache, transform: str) -> None:
+    def listed() -> tuple[bytes, int | None]:
+        cache.memo.clear()
+        renderer = Renderer(MAPS, Representation(transform=transform), "Object", ManualClock())
+        parts, size = renderer.list_parts(page(cache, ListQuery(), "", 100))
+        return b"".join(parts), size
+
+    before = listed()
+    assert len(plain_after_packing(cache)) == 3
+    assert listed() == before
+
+
+def test_objects_may_change_meanwhile_and_outlive_their_model(cache: ResourceCache) -> None:
+    told: list[Change] = []
+    cache.listen(told.append)
+    next(packing := cache.pack())
+    for revision, key in enumerate(("a/000", "a/001", "a/032"), 101):
+        cache.apply(key, None, revision, 0, 0.0)
+    cache.apply("a/040", value("040", "a", app="new"), 104, 0, 0.0)
+    list(packing)
+    assert [one.entry.peek()["metadata"]["resourceVersion"] for one in told] == ["101", "102", "103", "104"]
+    assert all(one.peek()["metadata"]["labels"] == one.labels for one in cache.within(""))
+    told.clear()
+    cache.load(cache.read(ITEMS), 100, 0.0)
+    assert [one.entry.name for one in told] == ["000", "001", "032", "040"]
+
+
+async def test_the_feed_packs_from_time_to_time(cache: ResourceCache) -> None:
+    unused: Any = None
+    feed = Feed(unused, clock := ManualClock())
+    feed._caches["maps"] = cache
+    tidying = asyncio.create_task(feed.tidy())
+    await asyncio.sleep(0)
+    clock.advance(TIDY_SECONDS)
+    await until(lambda: isinstance(cache.entries["a/095"].kept, Packed))
+    tidying.cancel()

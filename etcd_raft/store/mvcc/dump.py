@@ -19,6 +19,8 @@ LENGTH = struct.Struct("<I")
 CHUNK_BYTES = 1 << 20
 #: The most records per chunk; they take two to four milliseconds.
 _CHUNK_RECORDS = 2500
+#: What was read from the shelf counts as the process's memory until it is unmapped, which happens after so many chunks.
+_MAPPED_CHUNKS = 32
 
 #: An item without meaning, for when many records were checked and none written: the caller gets a turn.
 _PAUSE = LENGTH.pack(1) + b"\0"
@@ -65,7 +67,7 @@ def overwritten(space: Keyspace, log: list[KeyRecord], compacted: int) -> Iterat
 
 def _packed(records: Iterable[KeyRecord | None], recent: Recent | None) -> Iterator[bytes]:
     parts: list[bytes] = []
-    size = looked_at = 0
+    size = looked_at = chunks = 0
     for record in records:
         looked_at += 1
         if record is not None:
@@ -76,9 +78,11 @@ def _packed(records: Iterable[KeyRecord | None], recent: Recent | None) -> Itera
             parts += (LENGTH.pack(len(field)), field)
         if size >= CHUNK_BYTES or looked_at >= _CHUNK_RECORDS:
             yield b"".join(parts) or _PAUSE
-            parts, size, looked_at = [], 0, 0
+            parts, size, looked_at, chunks = [], 0, 0, chunks + 1
             if recent is not None:
                 recent.shelve()
+                if chunks % _MAPPED_CHUNKS == 0:
+                    recent.shelf.unmap()
     if parts:
         yield b"".join(parts)
 

@@ -117,3 +117,16 @@ def test_half_of_the_open_files_stay_for_others(monkeypatch: pytest.MonkeyPatch,
         client.put(b"%03d" % number, value(number))
     assert len(shelf.sizes) == 8
     assert [kv.value for kv in client.range(b"0", b"1").kvs] == [value(number) for number in range(100)]
+
+
+def test_a_snapshot_does_not_keep_all_that_it_has_read_mapped(
+    client: StoreClient, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def mapped() -> int:
+        told = Path("/proc/self/smaps").read_text().split(str(tmp_path))[1:]
+        return sum(int(one.partition("Rss:")[2].split()[0]) > 0 for one in told)
+
+    monkeypatch.setattr("etcd_raft.store.mvcc.dump.CHUNK_BYTES", 5000)
+    for number in range(700):  # a hundred files
+        client.put(b"%03d" % number, value(number))
+    assert 0 < max(mapped() for _ in client.store.snapshot()) < 40

@@ -138,16 +138,12 @@ class Indexer:
         self._tables: dict[tuple[tuple[str, str], ...], dict[str, str]] = {}
         self._words: dict[str, str] = {}
         empty_at_rest(self._forget)
-        self.selectable = frozenset((*NAMES, *extra, *(() if extra else self._names(view))))
+        names = () if self._read is no_fields else self._read(msgspec.convert({"metadata": {}}, view))
+        self.selectable = frozenset((*NAMES, *names))
 
     def _forget(self) -> None:
         self._tables.clear()
         self._words.clear()
-
-    def _names(self, view: type[Struct]) -> tuple[str, ...]:
-        if self._read is no_fields:
-            return ()
-        return tuple(self._read(msgspec.convert({"metadata": {}}, view)))
 
     def fields(self, data: bytes) -> Fields:
         return self._read(self._decoder.decode(data))

@@ -117,7 +117,7 @@ class Watcher:
             return True
         loop = asyncio.get_running_loop()
         self._waiting = waiting = loop.create_future()
-        timer = loop.call_later(seconds, _give_up, waiting)
+        timer = loop.call_later(seconds, self._wake)
         if self._pending and not self._is_called:
             self._call()
         try:
@@ -126,11 +126,6 @@ class Watcher:
             timer.cancel()
             self._waiting = None
         return bool(self._pending) or self.closed
-
-
-def _give_up(waiting: asyncio.Future[None]) -> None:
-    if not waiting.done():
-        waiting.set_result(None)
 
 
 class WatchGroup:

@@ -49,7 +49,7 @@ class StoredObjects(Objects):
         cache, texts = self._feed.cache(info), [orjson.dumps(word) for word in words]
         for key in cache.lookup("field", field).keys(value):
             entry = cache.entries[key]
-            if namespace in ("", entry.namespace) and any(text in entry.data for text in texts):
+            if namespace in ("", entry.namespace) and any(map(entry.data.__contains__, texts)):
                 yield entry.peek()
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:

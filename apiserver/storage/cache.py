@@ -31,7 +31,7 @@ WINDOW_BYTES = 256 * 1024
 OLD_SECONDS = 300.0
 OLD_BYTES = WINDOW_BYTES // 4
 #: A resource with more objects than this has those compressed that do not change, each worker having a copy of all.
-#: So many neighbours share a model. zlib looks back for 32 KB, so larger objects would not find theirs.
+#: At most so many neighbours share a model. zlib looks back for 32 KB, so larger objects would not find theirs.
 PACK_ABOVE, PACKED_TOGETHER, PACKED_BYTES = 20_000, 32, 30_000
 
 #: Why an object cannot be read whose version its definition no longer has; only that kind's users have to know.
@@ -375,7 +375,8 @@ class ResourceCache:
             like = b""
             for entry in due[start : start + PACKED_TOGETHER]:
                 if isinstance(data := entry.kept, bytes) and len(data) <= PACKED_BYTES:
-                    entry.kept = encoding.pack(data, like) if like else (like := data)
+                    entry.kept = encoding.pack(data, like) if like else data
+                    like = data if entry.kept is data else like  # the first one of another workload
             yield
 
     def _tell(self, change: Change) -> None:

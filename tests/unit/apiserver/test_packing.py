@@ -1,6 +1,7 @@
 """A large resource keeps its lasting objects compressed, and no reader can tell."""
 
 import asyncio
+from random import Random
 from typing import Any
 
 import pytest
@@ -47,6 +48,12 @@ def test_a_resource_is_packed_only_when_it_has_grown_large(cache: ResourceCache)
     assert len(plain_after_packing(cache)) == 90
     cache.apply(*ITEMS[90][:2], 101, 0, 0.0)
     assert plain_after_packing(cache) == ["000", "032", "064", "090"]
+
+
+def test_each_workload_gets_its_own_model(cache: ResourceCache) -> None:
+    own = [value(f"{n:03}", "a", app=Random(n // 8).randbytes(300).hex()) for n in range(96)]
+    cache.load([(f"a/{n:03}", data, 1, 0) for n, data in enumerate(own)], 1, 0.0)
+    assert plain_after_packing(cache) == [f"{n:03}" for n in range(0, 96, 8)]
 
 
 @pytest.mark.parametrize("transform", ["", "Table", "PartialObjectMetadataList"])

@@ -14,6 +14,7 @@ from typing import Any
 RECORD = 16 * 1024
 #: How long a client may take for the handshake, and to read the rest after `close`. The event loop has the same limits.
 HANDSHAKE_SECONDS, CLOSING_SECONDS = 60.0, 30.0
+_NO_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nThis port speaks HTTPS: begin the URL with https://\n"
 
 
 class TlsConnection(asyncio.Protocol, asyncio.Transport):
@@ -46,8 +47,10 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
                     has_ended = not piece
             except ssl.SSLWantReadError:
                 pass  # OpenSSL has the start of a record
-            except ssl.SSLError:
+            except ssl.SSLError as error:
                 has_ended = True
+                if error.reason == "HTTP_REQUEST":  # OpenSSL knows GET, HEAD, POST and PUT
+                    self._plain.write(_NO_TLS)
             # Answers to key updates go with the next data (RFC 8446, 4.6.3), but must not pile up.
             # In TLS 1.2, OpenSSL has refused to renegotiate, after which Go closes, too.
             if (unsent := self._outgoing.pending) and (unsent > RECORD or self._tls.version() != "TLSv1.3"):

@@ -169,6 +169,13 @@ def test_a_client_that_has_half_closed_and_does_not_read_is_dropped(rig: Rig, mo
     rig.do(lambda: writer.write(MEGABYTE * 8), lambda: client.shutdown(socket.SHUT_WR), writer.wait_closed)
 
 
+def test_plain_http_is_told_what_to_do(rig: Rig) -> None:
+    (client := rig.dial()).sendall(b"GET /version HTTP/1.1\r\nHost: a\r\n\r\n")
+    answer = client.makefile("rb").read()
+    assert answer.startswith(b"HTTP/1.0 400 ")
+    assert answer.endswith(b"begin the URL with https://\n")
+
+
 def test_a_handshake_has_a_time_limit(rig: Rig, monkeypatch: Any) -> None:
     monkeypatch.setattr("serving.tls.HANDSHAKE_SECONDS", 0.01)
     assert rig.dial().recv(1) == b""

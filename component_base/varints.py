@@ -8,12 +8,10 @@ from component_base.free_memory import empty_at_rest
 def varint(value: int) -> bytes:
     """An unsigned varint; negative numbers are encoded as protobuf's int64."""
     if 0 <= value < 128:
-        return bytes((value,))
-    # Most other numbers are revisions, which are new each time.
-    if 1 << 14 <= value < 1 << 21:
-        return bytes((value & 127 | 128, value >> 7 & 127 | 128, value >> 14))
-    if 1 << 21 <= value < 1 << 28:
-        return bytes((value & 127 | 128, value >> 7 & 127 | 128, value >> 14 & 127 | 128, value >> 21))
+        return value.to_bytes(1, "little")
+    if 1 << 14 <= value < 1 << 28:  # most other numbers are revisions, which are new each time
+        spread = value & 0x7F | value << 1 & 0x7F00 | value << 2 & 0x7F0000 | value << 3 & 0x7F000000 | 0x8080
+        return spread.to_bytes(3, "little") if value < 1 << 21 else (spread | 0x800000).to_bytes(4, "little")
     value &= 0xFFFFFFFFFFFFFFFF
     out = bytearray()
     while value > 127:

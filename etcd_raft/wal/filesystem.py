@@ -34,7 +34,6 @@ class FileSystem(Protocol):
         """Creates parents, too; all of them are durable when it returns."""
 
     def list(self, path: str) -> list[str]: ...
-    def read(self, path: str) -> bytes: ...
     def read_at(self, path: str, offset: int, size: int) -> bytes: ...
     def size(self, path: str) -> int: ...
     def create(self, path: str, preallocate: int = 0) -> File:
@@ -93,10 +92,6 @@ class DiskFileSystem:
 
     def list(self, path: str) -> list[str]:
         return sorted(os.listdir(path))
-
-    def read(self, path: str) -> bytes:
-        with open(path, "rb") as file:
-            return file.read()
 
     def read_at(self, path: str, offset: int, size: int) -> bytes:
         with open(path, "rb") as file:

@@ -23,6 +23,8 @@ SEGMENT_BYTES = 16 << 20
 #: Zeros are written so many bytes ahead of the frames. A segment has its room on the disk from the start, but the file
 #: system's journal notes which blocks have been written, and an fdatasync waits for that note: only one in many has to.
 AHEAD_BYTES = 512 << 10
+#: A start reads so much at once. A whole segment would get new memory from the kernel, which takes longer than reading.
+READ_BYTES = 512 << 10
 _NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.wal$")
 
 
@@ -152,7 +154,7 @@ class WriteAheadLog:
         log._identity, log._hard_state = replay.identity, replay.hard_state
         log._marker = max(replay.markers.values(), key=lambda m: m.index, default=Marker(0, 0))
         log._last_index = max(log._marker.index, replay.entries[-1].index if replay.entries else 0)
-        log._continue_segment()
+        log._continue_segment(is_torn=cut > 0)
         markers = tuple(sorted(replay.markers.values(), key=lambda m: m.index))
         bare = replay.entries[replay.bare - 1].index if replay.bare else 0
         return log, Recovered(replay.identity, replay.hard_state, tuple(replay.entries), bare, markers, cut)
@@ -164,15 +166,25 @@ class WriteAheadLog:
         for segment, after in itertools.zip_longest(self._segments, self._segments[1:]):
             if wanted is None or (after is not None and after.first_index <= wanted.index):
                 continue
-            data, offset = self._fs.read(segment.path), 0
-            while wanted is not None and (frame := records.decode_frame(data, offset)) is not None:
+            for frame in self._frames(segment.path):
                 for record in records.decode_records(frame.payload):
                     if not isinstance(record, LogEntry) or wanted is None or record.index != wanted.index:
                         continue
                     if record.term == wanted.term:  # otherwise it was replaced before it could be committed
                         yield record
                         wanted = next(left, None)
+
+    def _frames(self, path: str) -> Iterator[records.Frame]:
+        """The frames of a segment, up to the first that is not intact."""
+        start, size = 0, READ_BYTES
+        while (data := self._fs.read_at(path, start, size)).startswith(records.MAGIC_BYTES):
+            offset = 0
+            while (frame := records.decode_frame(data, offset)) is not None:
                 offset = frame.end
+                yield records.Frame(frame.sequence, frame.payload, start + offset)
+            if len(data) < size:
+                return
+            start, size = start + offset, READ_BYTES if offset else 4 * size
 
     def _list_segments(self) -> list[_Segment]:
         segments = []
@@ -191,9 +203,8 @@ class WriteAheadLog:
 
     def _replay_segment(self, segment: _Segment, replay: _Replay, is_last: bool) -> int:
         """Returns the number of bytes after the last intact frame."""
-        data = self._fs.read(segment.path)
         offset, is_first_frame = 0, True
-        while (frame := records.decode_frame(data, offset)) is not None:
+        for frame in self._frames(segment.path):
             expected = frame.sequence if replay.identity is None else self._sequence
             if frame.sequence != expected:
                 raise CorruptionError(
@@ -206,15 +217,16 @@ class WriteAheadLog:
                 raise CorruptionError(f"{segment.path}: offset {offset}: {problem}") from None
             self._sequence = frame.sequence + 1
             offset, is_first_frame = frame.end, False
+        data = self._fs.read_at(segment.path, offset, max(0, self._fs.size(segment.path) - offset))
         if is_first_frame and not data.startswith(records.MAGIC_BYTES):
             raise CorruptionError(
                 f"{segment.path}: this is no log of etcd_raft, perhaps one of etcd itself; give another --data-dir and "
                 "carry the data over with etcdctl make-mirror"
             )
-        rest = data[offset:].rstrip(b"\0")
-        later = records.find_frame_after(data, offset, self._sequence) if rest else None
+        rest = data.rstrip(b"\0") if data != bytes(len(data)) else b""  # to strip megabytes is slow
+        later = records.find_frame_after(data, self._sequence) if rest else None
         if is_first_frame or later is not None or (rest and not is_last):
-            proof = f"an intact frame follows at offset {later}" if later is not None else "later segments follow"
+            proof = f"an intact frame follows at offset {offset + later}" if later else "later segments follow"
             proof = "the segment's first frame" if is_first_frame else proof
             raise CorruptionError(
                 f"{segment.path}: offset {offset}: checksum mismatch in data that was durable ({proof}); "
@@ -223,12 +235,12 @@ class WriteAheadLog:
         self._offset = offset
         return len(rest)
 
-    def _continue_segment(self) -> None:
+    def _continue_segment(self, is_torn: bool) -> None:
         """Overwrites the incomplete frame with zeros, so that no later read finds parts of it."""
         path = self._segments[-1].path
         self._file = self._fs.open(path)
         size = self._fs.size(path)
-        if self._fs.read_at(path, self._offset, size - self._offset).strip(b"\0"):
+        if is_torn:
             self._file.truncate(self._offset)
             self._file.truncate(max(size, self._segment_bytes))
         # A process that was killed may have left its last frame or segment only in the kernel's cache.

@@ -118,9 +118,9 @@ def decode_frame(data: bytes, offset: int) -> Frame | None:
     return Frame(sequence, payload, end + -end % ALIGNMENT)
 
 
-def find_frame_after(data: bytes, offset: int, sequence: int) -> int | None:
-    """The offset of a later intact frame, which proves that the frame at `offset` was durable once."""
-    position = data.find(MAGIC_BYTES, offset + 1)
+def find_frame_after(data: bytes, sequence: int) -> int | None:
+    """The offset of a later intact frame, which proves that the damaged one at the start was durable once."""
+    position = data.find(MAGIC_BYTES, 1)
     while position != -1:
         if position % ALIGNMENT == 0:
             frame = decode_frame(data, position)

@@ -11,12 +11,11 @@ from collections.abc import Iterable, Iterator
 
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import KeyRecord
-from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.shelving import CHUNK_BYTES, Recent
 
 #: The compacted and the newest revision.
 HEADER = struct.Struct("<qq")
 LENGTH = struct.Struct("<I")
-CHUNK_BYTES = 1 << 20
 #: The most records per chunk; they take two to four milliseconds.
 _CHUNK_RECORDS = 2500
 #: What was read from the shelf counts as the process's memory until it is unmapped, which happens after so many chunks.

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
 
 #: What stays in memory: all that a small cluster writes between two compactions.
 RECENT_BYTES = 16 << 20
-#: What is moved at once, in one to two milliseconds.
-CHUNK_BYTES = 1 << 20
+#: What is moved at once, in one to two milliseconds. From a megabyte on, each would get new memory (`tune_heap`).
+CHUNK_BYTES = 960 << 10
 
 
 class Recent:

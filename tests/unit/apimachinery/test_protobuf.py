@@ -6,6 +6,7 @@ import random
 from typing import Any
 
 import pytest
+from google.protobuf.wrappers_pb2 import Int64Value
 
 from apimachinery import protobuf
 from apimachinery.decode import decode, decode_options
@@ -189,6 +190,12 @@ def test_endless_nesting_is_refused() -> None:
     message = wire.length_field(2, wire.length_field(7, wire.length_field(4, wire.length_field(1, schema))))
     with pytest.raises(protobuf.WireError, match="exceeded max depth"):
         protobuf.decode(protobuf.close_envelope("apiextensions.k8s.io/v1", "CustomResourceDefinition", message))
+
+
+@pytest.mark.parametrize("bits", range(1, 64))
+def test_varints_of_each_width_are_those_of_protobuf(bits: int) -> None:
+    for value in (1 << bits - 1, (1 << bits) - 1, 0x9E3779B97F4A7C15 >> 64 - bits):
+        assert varint(value) == Int64Value(value=value).SerializeToString()[1:]
 
 
 def test_varints() -> None:

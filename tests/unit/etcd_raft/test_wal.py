@@ -5,9 +5,10 @@ from __future__ import annotations
 import contextlib
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from hypothesis import given, settings
@@ -17,12 +18,20 @@ from component_base.rng import seeded
 from etcd_raft.raft.messages import EntryKind, HardState, LogEntry, SnapshotMeta
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import DiskFileSystem
-from etcd_raft.wal.log import AHEAD_BYTES, WriteAheadLog
+from etcd_raft.wal.log import AHEAD_BYTES, READ_BYTES, WriteAheadLog
 from etcd_raft.wal.records import CorruptionError, Identity, Marker
 from etcd_raft.wal.snapshots import SnapshotHeader, SnapshotStore
 from tests.sim.disk import SimulatedDisk
 
 ME = Identity(7, 8)
+
+
+@pytest.fixture(autouse=True, scope="module", params=[21, 250, READ_BYTES], ids="reads of {}".format)
+def reads(request: pytest.FixtureRequest) -> Iterator[None]:
+    """Frames lie across the ends of reads, or are longer than one."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr("etcd_raft.wal.log.READ_BYTES", request.param)
+        yield
 
 
 def entry(index: int, term: int = 1, data: bytes | None = None) -> LogEntry:
@@ -84,6 +93,17 @@ def test_few_appends_write_to_blocks_that_were_never_written() -> None:
     assert len(WriteAheadLog.open(disk, "/wal", 1 << 20)[1].entries) == 900
 
 
+def test_a_start_takes_no_buffer_as_large_as_a_segment() -> None:
+    disk = SimulatedDisk()
+    log = new_log(disk, 4 << 20)
+    for n in range(1, 41):
+        log.append(None, [entry(n, data=bytes(100_000))])
+    with mock.patch.object(disk, "read_at", wraps=disk.read_at) as read:
+        assert len(WriteAheadLog.open(disk, "/wal", 4 << 20)[1].entries) == 40
+    assert 100_000 < max(call.args[2] for call in read.mock_calls) < 1 << 20
+    assert sum(call.args[2] for call in read.mock_calls) > 4_000_000
+
+
 def test_segments_roll_and_are_released() -> None:
     disk = SimulatedDisk()
     log = new_log(disk, 1024)
@@ -129,6 +149,7 @@ def test_a_torn_tail_is_cut_and_written_over(cut: int) -> None:
     inode.now[end + cut : log._offset] = bytes(log._offset - end - cut)
     log2, found = WriteAheadLog.open(disk, "/wal", 4096)
     assert [e.index for e in found.entries] == [1]
+    assert not any(inode.now[end:])
     log2.append(None, [entry(2, 2)])
     _, found = WriteAheadLog.open(disk, "/wal", 4096)
     assert [(e.index, e.term) for e in found.entries] == [(1, 1), (2, 2)]
@@ -144,7 +165,8 @@ def test_damage_before_an_intact_frame_is_refused(victim: int) -> None:
         log.append(None, [entry(n, data=b"payload")])
     name = "/wal/" + disk.list("/wal")[0]
     disk.names[name].now[starts[victim] + 30] ^= 0x40
-    with pytest.raises(CorruptionError, match=r"checksum mismatch in data that was durable .*offset"):
+    said = rf"offset {starts[victim]}: checksum mismatch in data that was durable .*offset {starts[victim + 1]}\)"
+    with pytest.raises(CorruptionError, match=said):
         WriteAheadLog.open(disk, "/wal", 4096)
 
 
@@ -252,7 +274,7 @@ def test_a_file_closed_twice_closes_nobody_elses(tmp_path: os.PathLike[str]) -> 
         first.write_at(0, b"late")
     second.write_at(0, b"its own")
     second.close()
-    assert disk.read(os.path.join(tmp_path, "second")) == b"its own"
+    assert (tmp_path / "second").read_bytes() == b"its own"
 
 
 def test_a_finished_snapshot_cannot_be_given_up(tmp_path: os.PathLike[str]) -> None:

@@ -12,7 +12,7 @@ function raises an error. `component_base/troubles.py` tells how this is shown.
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
 
@@ -127,7 +127,8 @@ class Informer(Generic[V]):
         self._troubles = Troubles(f"watching {path}", self.complain)
         #: For each key and handler (by its place) whose last call failed: the state before it, None for a new object.
         self._behind: dict[tuple[str, int], V | None] = {}
-        self._waiters: dict[asyncio.Future[None], tuple[Callable[[], bool], Container[str] | None]] = {}
+        #: By the key that they wait for, None for all.
+        self._waiters: dict[str | None, dict[asyncio.Future[None], Callable[[], bool]]] = {}
         self.key_handlers: list[Callable[[str], None]] = []
         self._index_functions: dict[str, Index[V]] = {}
         self._indexes: dict[str, dict[str, dict[str, V]]] = {}
@@ -220,16 +221,20 @@ class Informer(Generic[V]):
 
         self.add_handler(on_change)
 
-    async def wait_for(self, condition: Callable[[], bool], keys: Container[str] | None = None) -> None:
+    async def wait_for(self, condition: Callable[[], bool], keys: Set[str | None] = frozenset({None})) -> None:
         """Returns when `condition` holds; it is checked after each change, or those of `keys`. Raises as it does."""
         if condition():
             return
         future: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._waiters[future] = condition, keys
+        for key in keys:
+            self._waiters.setdefault(key, {})[future] = condition
         try:
             await future
         finally:
-            del self._waiters[future]
+            for key in keys:
+                del self._waiters[key][future]
+                if not self._waiters[key]:
+                    del self._waiters[key]
 
     def complain(self, key: str) -> None:
         """Records an event that this service could not work on an object; the log says why, as its errors may quote
@@ -448,9 +453,12 @@ class Informer(Generic[V]):
         """Without a `key`, all objects may have changed."""
         if revision.isdigit():
             self.revision = max(self.revision, int(revision))
-        for future, (condition, keys) in self._waiters.items():
+        if not self._waiters:
+            return
+        keys = self._waiters if key is None else (None, key)
+        for future, condition in (one for at in keys for one in self._waiters.get(at, {}).items()):
             try:
-                if (keys is None or key is None or key in keys) and not future.done() and condition():
+                if not future.done() and condition():
                     future.set_result(None)
             except Exception as error:  # noqa: BLE001 - it belongs to the one who waits, not to the copy
                 future.set_exception(error)

@@ -429,7 +429,7 @@ class SchedulerService:
         """Drivers and provisioners may take minutes, in which others go on. Raises ValueError if the node goes."""
         self._written()
         try:
-            await first_of(work, self._nodes.wait_for(lambda: node not in self.cache.table.rows))
+            await first_of(work, self._nodes.wait_for(lambda: node not in self.cache.table.rows, {node}))
         finally:
             self._writing += 1
         if node not in self.cache.table.rows:

@@ -169,7 +169,7 @@ class Players:
             now = self._pods.get(pod.metadata.key)
             return now is None or now.metadata.uid != pod.metadata.uid or now.status.phase != "Running"
 
-        await self._pods.wait_for(is_over)
+        await self._pods.wait_for(is_over, {pod.metadata.key})
 
     def _on_pod(self, old: fates.Pod | None, new: fates.Pod | None) -> None:
         pod = new or old

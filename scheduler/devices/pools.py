@@ -1,7 +1,7 @@
 """What nodes can use of the pools of devices that drivers publish in ResourceSlices. Pure."""
 
-from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from apimachinery.quantity import Quantity
@@ -48,24 +48,24 @@ class Offer:
 class InUse:
     """What claims have. Devices of which several may have shares are in `shares`, with what is taken of them."""
 
-    devices: Collection[DeviceId] = frozenset()
-    shares: Mapping[DeviceId, Amounts] = field(default_factory=dict)
+    devices: Counter[DeviceId] = field(default_factory=Counter)
+    shares: dict[DeviceId, dict[str, Quantity]] = field(default_factory=dict)
+    _sharing: Counter[DeviceId] = field(default_factory=Counter)
 
-
-def in_use(results: Iterable[DeviceResult]) -> InUse:
-    """Those that were given with admin access leave a device free for others."""
-    devices: set[DeviceId] = set()
-    shares: dict[DeviceId, dict[str, Quantity]] = {}
-    for one in results:
+    def count(self, one: DeviceResult, step: int) -> None:
+        """`step` is 1 when a claim gets it, and -1 when it gives it back. Admin access leaves a device free."""
         if one.adminAccess:
-            continue
-        if not one.shareID:
-            devices.add(one.id)
-            continue
-        taken = shares.setdefault(one.id, {})
-        for name, amount in one.consumedCapacity.items():
-            taken[name] = taken.get(name, NONE) + Quantity.parse(amount)
-    return InUse(devices, shares)
+            return
+        users = self._sharing if one.shareID else self.devices
+        users[one.id] += step
+        if one.shareID:
+            taken = self.shares.setdefault(one.id, {})
+            for name, amount in one.consumedCapacity.items():
+                taken[name] = taken.get(name, NONE) + Quantity.parse(amount) * step
+            if not users[one.id]:
+                del self.shares[one.id]
+        if not users[one.id]:
+            del users[one.id]
 
 
 def newest(slices: Iterable[ResourceSlice]) -> list[Pool]:

@@ -1,8 +1,8 @@
 """Claims, classes and slices from the watches: which devices a node can use, and which are taken."""
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
 
@@ -11,8 +11,10 @@ from msgspec import convert, structs
 from apimachinery import Obj
 from kubeclient.agreements import devices
 from kubeclient.informer import Informers
+from scheduler.arrays import Mask
 from scheduler.devices.extended import ExtendedClaim
-from scheduler.devices.pools import InUse, Pool, in_use, newest
+from scheduler.devices.pools import InUse, Pool, newest
+from scheduler.devices.search import Chosen
 from scheduler.queue import DEVICE_CLASS_CHANGED, DEVICES_CHANGED
 
 
@@ -30,6 +32,17 @@ class Reservation:
         return convert(self.allocation["devices"]["results"], list[devices.DeviceResult]) if self.allocation else ()
 
 
+@dataclass(slots=True)
+class Searched:
+    """What nodes have for pods with equal claims, so that the next one only searches the `stale` nodes."""
+
+    stale: list[str]
+    found: dict[str, list[list[Chosen]]] = field(default_factory=dict)
+    refused: dict[str, Mask] = field(default_factory=dict)
+    #: By driver and pool, the nodes to which it has offered devices.
+    reached: dict[tuple[str, str], set[str]] = field(default_factory=dict)
+
+
 class DeviceState:
     def __init__(self, informers: Informers) -> None:
         self.claims = informers.of(devices.CLAIMS, devices.ResourceClaim)
@@ -41,10 +54,12 @@ class DeviceState:
         self._held: dict[str, Sequence[devices.DeviceResult]] = {}
         #: The present pools by the name of their only node, "" for the others; None if they have changed.
         self._current: dict[str, list[Pool]] | None = None
+        self.used = InUse()
+        self.searched: dict[Hashable, Searched] = {}
         self.claims.add_index("extended", _pods_with_extended)
         self.claims.add_handler(self._claim_changed)
-        self._slices.add_handler(self._offers_changed)
-        self._rules.add_handler(self._offers_changed)
+        for informer in (self._classes, self._slices, self._rules):
+            informer.add_handler(self._offers_changed)
 
     def on_change(self, callback: Callable[[frozenset[str]], None]) -> None:
         """`callback` gets the names of the plugins whose verdict may be another now."""
@@ -54,16 +69,28 @@ class DeviceState:
 
     def _claim_changed(self, old: devices.ResourceClaim | None, new: devices.ResourceClaim | None) -> None:
         if old is not None:
-            self._held.pop(old.metadata.uid, None)
+            self._count(self._held.pop(old.metadata.uid, ()), -1)
             if new is None or new.metadata.uid != old.metadata.uid:
-                self._pending.pop(old.metadata.uid, None)
+                self._end_pending(old.metadata.uid)
         if new is not None and (allocation := new.status.allocation) is not None:
             for uid in (new.metadata.uid, *_pods_with_extended(new)):
-                self._pending.pop(uid, None)
+                self._end_pending(uid)
             self._held[new.metadata.uid] = allocation.devices.results
+            self._count(allocation.devices.results, 1)
+
+    def _end_pending(self, key: str) -> None:
+        if key in self._pending:
+            self._count(self._pending.pop(key).results, -1)
+
+    def _count(self, results: Sequence[devices.DeviceResult], step: int) -> None:
+        for one in results:
+            self.used.count(one, step)
+            for known in self.searched.values():
+                known.stale += known.reached.pop((one.driver, one.pool), ())
 
     def _offers_changed(self, old: object, new: object) -> None:
         self._current = None
+        self.searched.clear()
 
     @property
     def classes(self) -> Mapping[str, devices.DeviceClass]:
@@ -105,10 +132,6 @@ class DeviceState:
 
         return structs.replace(one, spec=structs.replace(spec, devices=list(map(tainted, spec.devices))))
 
-    @property
-    def used(self) -> InUse:
-        return in_use(chain(*self._held.values(), *(one.results for one in self._pending.values())))
-
     def has_conditions(self, claim: devices.ResourceClaim) -> bool:
         """Whether its devices must become usable before a pod is bound."""
         keys = claim.metadata.uid, *_pods_with_extended(claim)
@@ -124,7 +147,7 @@ class DeviceState:
 
         try:
             async with asyncio.timeout(timeout):
-                await self.claims.wait_for(usable)
+                await self.claims.wait_for(usable, {claim.metadata.key for claim in claims})
         except TimeoutError:
             raise ValueError("device binding timeout") from None
 
@@ -132,14 +155,21 @@ class DeviceState:
         return claim.metadata.uid in self._pending
 
     def assume(self, reservations: Sequence[Reservation]) -> None:
-        self._pending |= {_key(one): one for one in reservations if one.allocation is not None}
+        for one in reservations:
+            if one.allocation is not None:
+                self._end_pending(_key(one))
+                self._pending[_key(one)] = one
+                self._count(one.results, 1)
 
     async def forget(self, reservations: Sequence[Reservation], written: Sequence[int]) -> bool:
         """Waits until the watch has passed the revisions of claims that were `written`, maybe in a gap. Returns whether
         that frees devices.
         """
         await self.claims.wait_for(lambda: self.claims.revision >= max(written, default=0))
-        return bool([self._pending.pop(_key(one)) for one in reservations if self._pending.get(_key(one)) is one])
+        own = [_key(one) for one in reservations if self._pending.get(_key(one)) is one]
+        for key in own:
+            self._end_pending(key)
+        return bool(own)
 
 
 def _key(reservation: Reservation) -> str:

@@ -1,8 +1,10 @@
 """DynamicResources: selects nodes that have the devices for a pod's ResourceClaims (KEP-4381)."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cache, partial
 from typing import TYPE_CHECKING
+
+from msgspec import json
 
 from component_base.lazy import lazily
 from kubeclient.agreements import devices
@@ -11,7 +13,7 @@ from scheduler.columns import NodeTable
 from scheduler.devices.extended import ExtendedClaim, extended_claim
 from scheduler.devices.pools import Offer, free_counters, offers
 from scheduler.devices.search import MAX_TRIES, Chosen, Impossible, Search, TooManyTries, allocation
-from scheduler.devices.state import DeviceState, Reservation
+from scheduler.devices.state import DeviceState, Reservation, Searched
 from scheduler.plugins import FilterResult, normalise
 from scheduler.pod_info import PodInfo
 from scheduler.selectors import selects_node
@@ -24,11 +26,14 @@ else:
 
 ELSEWHERE = "resourceclaim not available on the node"
 TOO_FEW = "cannot allocate all claims"
+TOO_MANY = "too many combinations of devices to try"
 INVALID = "invalid resource pools were encountered"
 #: The value of the first of several alternatives; each later one has one less.
 BEST_ALTERNATIVE = 8
 #: The cost of all selectors that are compiled and evaluated for a pod, on all nodes together: about half a second.
 MAX_COST = 2_500_000
+#: Searches are remembered for so many different claims; the least recently used is forgotten first.
+MAX_SEARCHED = 8
 
 
 class Unusable(Exception):
@@ -43,22 +48,21 @@ class DynamicResources:
         #: What the last filtered pod would get, by node.
         self._found: tuple[str, dict[str, list[list[Chosen]]]] = ("", {})
         #: And the claim for its extended resources there.
-        self._extended: dict[str, ExtendedClaim] = {}
+        self._extended: Callable[[str], ExtendedClaim | None] = lambda node: None
 
     def is_provided(self, resource: str) -> bool:
         """Whether a DeviceClass stands for an extended resource, on nodes without a device plugin for it."""
         return "/" in resource and resource in self._state.resources
 
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
-        self._found, self._extended = ("", {}), {}
-        resources = {one: amount for one, amount in pod.requests.items() if amount and self.is_provided(one)}
+        self._found = ("", {})
+        resources = tuple(one for one, amount in pod.requests.items() if amount and self.is_provided(one))
         if not pod.pod.spec.resourceClaims and not resources:
             return FilterResult()
         try:
             if resources and self._state.made_for(pod.uid) is not None:
                 raise Unusable("cannot schedule extended resource claim")  # it is from before: see `releasable`
             claims = self._claims(pod)
-            missing = [claim for claim in claims if claim.status.allocation is None]
             for claim in claims:
                 if claim.status.allocation is not None:
                     if not claim.can_be_reserved and not claim.is_reserved_for(pod.uid):
@@ -72,46 +76,62 @@ class DynamicResources:
                             raise Unusable(f"request {name}: device class {wanted.deviceClassName} does not exist")
         except (Unusable, devices.NotCreatedYet) as reason:
             return FilterResult(everywhere=str(reason))
-        refused: dict[str, list[int]] = {}
-        found: dict[str, list[list[Chosen]]] = {}
+        return self._search(pod, table, claims, resources)
+
+    def _search(
+        self, pod: PodInfo, table: NodeTable, claims: Sequence[devices.ResourceClaim], resources: Sequence[str]
+    ) -> FilterResult:
+        made = cache(lambda names: extended_claim(pod.pod, {one: self._state.resources[one] for one in names}))
+
+        def extended(node: str) -> ExtendedClaim | None:
+            names = tuple(one for one in resources if not table.column(table.allocatable, one).item(table.rows[node]))
+            return made(names) if names else None
+
+        missing = [claim for claim in claims if claim.status.allocation is None]
+        wishes = [one.status.allocation or one.spec for one in claims], {x: made((x,)).body["spec"] for x in resources}
+        shape, searched = (table, table.generation, json.encode(wishes)), self._state.searched
+        known = searched.pop(shape, None) or Searched(list(table.rows))
         classes, used, tries_left = self._state.classes, self._state.used, MAX_TRIES
         left = cache(partial(free_counters, used=used))
         budget = environment.Budget(MAX_COST)
-        made: dict[frozenset[str], ExtendedClaim] = {}
-        for node, row in table.rows.items():
+        for node in dict.fromkeys(known.stale):
+            row = table.rows[node]
+            known.found.pop(node, None)
             sentence = ELSEWHERE if any(not _reaches(claim, table, node) for claim in claims) else ""
-            asked = list(missing)
-            if from_claim := frozenset(one for one in resources if not table.column(table.allocatable, one).item(row)):
-                if from_claim not in made:
-                    names = {one: self._state.resources[one] for one in from_claim}
-                    made[from_claim] = extended_claim(pod.pod, names)
-                self._extended[node] = made[from_claim]
-                asked.append(made[from_claim].claim)
+            asked = [*missing, own.claim] if (own := extended(node)) else missing
             if not sentence and asked:
                 there = offers(self._state.pools(node), node, table.labels_of(row))
+                for offer in there[0]:
+                    known.reached.setdefault(offer.id[:2], set()).add(node)
                 search = Search(asked, *there, used, partial(_selects, classes, {}, budget), left, tries_left)
                 try:
                     if chosen := search.run():
-                        found[node] = chosen
+                        known.found[node] = chosen
                     else:
                         sentence = INVALID if search.trouble.endswith("invalid") else TOO_FEW
                 except TooManyTries:
-                    sentence = "too many combinations of devices to try"
+                    sentence = TOO_MANY
                 except errors.OutOfBudget:
                     return FilterResult(everywhere="the selectors of devices cost too much")
                 except (errors.CelError, Impossible) as error:
                     # People shall see it, though other nodes may have devices.
                     return FilterResult(everywhere=str(error))
                 tries_left = max(0, min(tries_left, search.tries_left))
-            if sentence:
-                refused.setdefault(sentence, []).append(row)
-        self._found = (pod.uid, found)
-        return FilterResult({sentence: table.mask(rows) for sentence, rows in refused.items()})
+            if sentence and sentence not in known.refused:
+                known.refused[sentence] = table.mask(())
+            for reason, mask in known.refused.items():
+                mask[row] = reason == sentence
+        if TOO_MANY not in known.refused:  # that also depends on the tries that other nodes took
+            searched[shape], known.stale = known, []
+        if len(searched) > MAX_SEARCHED:
+            del searched[next(iter(searched))]
+        self._found, self._extended = (pod.uid, known.found), extended
+        return FilterResult({reason: mask.copy() for reason, mask in known.refused.items() if mask.any()})
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         """Nodes that can fulfil requests with earlier alternatives are better."""
         uid, found = self._found
-        if uid != pod.uid or not any("/" in one.request for each in found.values() for own in each for one in own):
+        if uid != pod.uid or not any("/" in one.request for own in next(iter(found.values()), ()) for one in own):
             return None
         scores, missing = np.zeros(table.size), [one for one in self._claims(pod) if one.status.allocation is None]
         for node, chosen in found.items():
@@ -129,7 +149,7 @@ class DynamicResources:
                 wanted.append(Reservation(claim, allocation(claim, next(chosen), self._state.classes, node)))
             elif not claim.is_reserved_for(pod.uid):
                 wanted.append(Reservation(claim))
-        if (own := self._extended.get(node)) is not None:
+        if (own := self._extended(node)) is not None:
             given = allocation(own.claim, next(chosen), self._state.classes, node)
             wanted.append(Reservation(own.claim, given, own))
         return wanted

@@ -1,12 +1,14 @@
 """What a pod costs the scheduler among many nodes, volumes and other pods."""
 
 import asyncio
+import random
 from typing import Any
 from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
 
+from kubeclient.agreements.devices import DEVICE_CLASSES, DeviceClass
 from kubeclient.agreements.volumes import (
     CAPACITIES,
     CLAIMS,
@@ -27,6 +29,7 @@ from scheduler.queue import QueuePlace, SchedulingQueue
 from scheduler.storage import Binding, Storage
 from scheduler.views import Pod
 from tests.steps import lines_run
+from tests.unit.scheduler.test_devices import Lab, cel, exactly
 from tests.unit.scheduler.test_service import World
 from tests.unit.scheduler.worlds import make_node, make_pod
 
@@ -112,11 +115,12 @@ async def test_pods_that_wait_for_a_provisioner_look_only_at_their_own_claims() 
     storage = Storage(world.informers)
     for number in range(100):
         claimed(world, f"c{number}")
+    alone = lines_run(lambda: claimed(world, "c0"))
     waits = [
         asyncio.create_task(storage.until_bound([Binding(one, None)], "n0", 60)) for one in storage.claims.values()
     ]
     await world.settle()
-    assert lines_run(lambda: claimed(world, "c0")) < 600
+    assert lines_run(lambda: claimed(world, "c0")) < alone + 100
     for one in waits:
         one.cancel()
     await asyncio.gather(*waits, return_exceptions=True)
@@ -287,3 +291,69 @@ def test_an_event_costs_nothing_for_pods_in_flight_and_is_not_lost_on_them() -> 
     assert lines_run(lambda: queue.move(0.0)) < 20
     queue.failed("uid-p0", frozenset({"NodePorts"}), 0.0)
     assert queue.waiting["uid-p0"].place is QueuePlace.BACKOFF
+
+
+def holding(node: str, device: str, **more: Any) -> dict[str, Any]:
+    return {"allocation": {"devices": {"results": [{"driver": "x.dev", "pool": node, "device": device, **more}]}}}
+
+
+def with_devices(claim: str) -> PodInfo:
+    return PodInfo(make_pod(claim, resourceClaims=[{"name": "c", "resourceClaimName": claim}]))
+
+
+def test_a_pod_like_the_one_before_only_searches_nodes_whose_devices_were_taken() -> None:
+    def cost(nodes: int) -> int:
+        lab = Lab(cluster(nodes))
+        plugin, table = lab.world.service._devices, lab.world.service.cache.table
+        for node in table.rows:
+            lab.offer(node, [{"name": "taken"}, {"name": "free"}])
+            lab.claim(node, status=holding(node, "taken"))
+        lab.claim("first")
+        plugin.filter(with_devices("first"), table)
+        lab.claim("first", status=holding("n0", "free"))
+        lab.claim("second")
+        pod = with_devices("second")
+        return lines_run(lambda: (plugin.filter(pod, table), plugin.score(pod, table, table.live)))
+
+    assert cost(200) < cost(2) + 100
+
+
+def test_a_remembered_search_finds_what_a_new_one_would() -> None:
+    lab, rng = Lab(cluster(0)), random.Random(1)
+    plugin, table = lab.world.service._devices, lab.world.service.cache.table
+    searched = lab.world.service._device_state.searched
+
+    def decided() -> object:
+        reasons = plugin.filter(with_devices("new"), table).reasons
+        found = {node: [one.offer.id for one in own] for node, (own,) in plugin._found[1].items()}
+        return found, {reason: list(mask) for reason, mask in reasons.items()}
+
+    for _ in range(400):
+        node, number = rng.choice("abc"), rng.choice((1, 2))
+        match rng.randrange(12):
+            case 0:
+                lab.offer(node, [{"name": f"{node}{one + 1}"} for one in range(number)])
+            case 1:
+                lab.put(DEVICE_CLASSES, DeviceClass, "gpus", spec={"selectors": [cel(f"{rng.randrange(4)} > 0")]})
+            case 2 if node in table.rows:
+                lab.world.service.on_node(make_node(node), None)
+            case 3 | 4:
+                lab.world.add_nodes(node)
+            case _:
+                lab.claim(rng.choice("xyz"), status=rng.choice(({}, holding(node, f"{node}{number}"))))
+        lab.claim("new", exactly("r", count=rng.choice((1, 2))))
+        remembered, kept = decided(), dict(searched)
+        searched.clear()
+        assert remembered == decided()
+        searched.update(kept)
+
+
+def test_shares_that_are_given_back_leave_those_of_others() -> None:
+    lab = Lab(cluster(0))
+    used = lab.world.service._device_state.used
+    for name in "12":
+        lab.claim(name, status=holding("a", "a1", shareID=name, consumedCapacity={"memory": name}))
+    lab.claim("1")
+    assert str(used.shares["x.dev", "a", "a1"]["memory"]) == "2"
+    lab.claim("2")
+    assert not used.shares

@@ -4,8 +4,8 @@
 Generic ephemeral volumes (KEP-1698) have claims of their own: one per pod and volume, which goes with the pod.
 """
 
-from collections.abc import Callable
-from functools import partial
+from bisect import bisect_left, insort
+from collections.abc import Callable, Iterator
 
 from apimachinery import Obj
 from controller_manager.ownership import OwnerKind
@@ -42,11 +42,28 @@ class PersistentVolumeBinder(Controller):
         self._pods = informers.of("/api/v1/pods", Pod)
         self._claims.add_index("class of unbound", lambda c: [] if c.is_bound else [c.class_name])
         self._claims.add_index("volume", lambda c: [c.spec.volumeName])
-        self._volumes.add_index("class of free", lambda v: [] if v.spec.claimRef else [v.class_name])
         self._volumes.add_index("reserved for", lambda v: [r.key] if (r := v.spec.claimRef) else [])
         self._pods.add_index("waiting with claim", lambda p: [] if p.spec.nodeName or p.is_terminal else claims_of(p))
         #: By claim, until its next round: the volume that it takes. Otherwise all workers would try for the same one.
         self._chosen: dict[str, str] = {}
+        #: By class, the `preference` of each free volume, in order.
+        self._free: dict[str, list[tuple[int, int, str]]] = {}
+        self._volumes.add_handler(self._on_volume)
+
+    def _on_volume(self, old: volumes.Volume | None, new: volumes.Volume | None) -> None:
+        if new is not None and new.spec.claimRef is None:
+            insort(self._free.setdefault(new.class_name, []), volumes.preference(new, fewest_modes=True))
+        if old is not None and old.spec.claimRef is None:
+            free = self._free[old.class_name]
+            del free[bisect_left(free, volumes.preference(old, fewest_modes=True))]
+
+    def _fitting(self, claim: volumes.Claim) -> Iterator[volumes.Volume]:
+        """The free volumes that can serve it, the best first. Those that are too small are not looked at."""
+        free = self._free.get(claim.class_name, [])
+        for modes in range(free[-1][0] + 1 if free else 0):
+            for place in range(bisect_left(free, (modes, _wanted(claim))), bisect_left(free, (modes + 1,))):
+                if (volume := self._volumes.get(free[place][-1])) and volumes.can_serve(volume, claim):
+                    yield volume
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def unbound(*classes: str) -> list[str]:
@@ -116,11 +133,12 @@ class PersistentVolumeBinder(Controller):
         storage_class = self._classes.get(claim.class_name) if claim.class_name else None
         waits = storage_class is not None and storage_class.waits_for_consumer
         reserved = self._volumes.indexed("reserved for", claim.metadata.key)
-        free = [] if waits else self._volumes.indexed("class of free", claim.class_name)  # then the scheduler chooses
-        taken, best = set(self._chosen.values()), partial(volumes.best_volume, claim=claim, fewest_modes=True)
-        volume = best(reserved + [one for one in free if one.metadata.name not in taken])
-        # One that another claim has chosen is better than none: that claim may not get it.
-        volume = volume or best([one for one in free if one.metadata.name in taken])
+        volume = next((one for one in reserved if volumes.can_serve(one, claim)), None)
+        if volume is None and not waits:  # otherwise the scheduler chooses
+            taken = set(self._chosen.values())
+            volume = next((one for one in self._fitting(claim) if one.metadata.name not in taken), None)
+            # One that another claim has chosen is better than none: that claim may not get it.
+            volume = volume or next(self._fitting(claim), None)
         if volume is not None:
             self._chosen[claim.metadata.key] = volume.metadata.name
             return bind(volume, claim)

@@ -314,29 +314,19 @@ def mismatch(volume: Volume, claim: Claim, *, is_reserved: bool = False) -> str:
     return ""
 
 
-def best_volume(volumes: Iterable[Volume], claim: Claim, *, fewest_modes: bool = False) -> Volume | None:
-    """The smallest volume that can serve the claim, or one that is reserved for it.
-
-    `fewest_modes`: access modes count before the size. Upstream's binder chooses so, its scheduler does not.
-    """
-    fitting: list[Volume] = []
-    for volume in volumes:
-        reference = volume.spec.claimRef
-        if reference is not None:
-            if reference.names(claim) and not mismatch(volume, claim, is_reserved=True):
-                return volume
-            continue
-        if volume.status.phase != "Available" or mismatch(volume, claim):
-            continue
-        selector = claim.spec.selector
-        if selector is not None and not selector.matches(volume.metadata.labels):
-            continue
-        fitting.append(volume)
-    return min(fitting, key=lambda one: preference(one, fewest_modes), default=None)
+def can_serve(volume: Volume, claim: Claim) -> bool:
+    """Whether the volume fits the claim, and is free or reserved for it."""
+    if (reference := volume.spec.claimRef) is not None:
+        return reference.names(claim) and not mismatch(volume, claim, is_reserved=True)
+    is_selected = claim.spec.selector is None or claim.spec.selector.matches(volume.metadata.labels)
+    return is_selected and volume.status.phase == "Available" and not mismatch(volume, claim)
 
 
 def preference(volume: Volume, fewest_modes: bool = False) -> tuple[int, int, str]:
-    """The order in which `best_volume` chooses. The name comes last, so that the choice is always the same."""
+    """The order in which volumes are chosen. The name comes last, so that the choice is always the same.
+
+    `fewest_modes`: access modes count before the size. Upstream's binder chooses so, its scheduler does not.
+    """
     size, modes = storage(volume.spec.capacity), len(volume.spec.accessModes)
     return (modes, size, volume.metadata.name) if fewest_modes else (size, modes, volume.metadata.name)
 

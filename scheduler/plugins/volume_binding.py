@@ -158,7 +158,7 @@ class VolumeBinding:
         if node := node or claim.metadata.annotations.get(volumes.SELECTED_NODE, ""):
             return [], made & table.named([node])
         free = (one for one in self._storage.volumes_for(claim) if one.metadata.name not in self._taken)
-        fitting = [one for one in free if volumes.best_volume([one], claim)]
+        fitting = [one for one in free if volumes.can_serve(one, claim)]
         # With a volume that is reserved for it, the claim gets no other one.
         return [one for one in fitting if one.spec.claimRef] or sorted(fitting, key=volumes.preference), made
 

@@ -6,7 +6,7 @@ answers for it.
 """
 
 import hashlib
-from collections.abc import Callable, Mapping, Sequence, Set
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -133,10 +133,15 @@ def from_pool(
     """
     owners = {address: f"Service {wish.key}" for wish in reversed(asked) for address in wish.present} | used
     verdicts: dict[str, AddressAssignment] = {}
+    # All Services share one pass through the pool: an address that one has passed over stays in use.
+    rest = {family: pool.of_family(family) for family in pool.sizes}
+    naming = set[str]().union(*named.values())
     for wish in asked:
         owner_of = partial(_owner, wish=wish, owners=owners, named=named)
-        families = [family for family in wish.families if family in pool.families]
-        chosen = [_choose(wish, family, pool, owner_of) for family in families]
+        families = [family for family in wish.families if family in pool.sizes]
+        # But one in `externalIPs` is free for the Service that names it.
+        untried = pool.of_family if wish.key in naming else rest.__getitem__
+        chosen = [_choose(wish, family, pool, owner_of, untried(family)) for family in families]
         addresses = tuple(address for address, _ in chosen if address)
         complaint = next((text for _, text in chosen if text), "")
         if not families:
@@ -156,7 +161,9 @@ def _owner(address: str, wish: AddressRequest, owners: Mapping[str, str], named:
     return "" if owner == f"Service {wish.key}" else owner
 
 
-def _choose(wish: AddressRequest, family: str, pool: Pool, owner_of: Callable[[str], str]) -> tuple[str, str]:
+def _choose(
+    wish: AddressRequest, family: str, pool: Pool, owner_of: Callable[[str], str], untried: Iterator[str]
+) -> tuple[str, str]:
     """(address, "") or ("", why there is none)"""
     if wish.requested and (":" in wish.requested) == (family == "IPv6"):
         if not (requested := pool.find(wish.requested)):
@@ -164,10 +171,8 @@ def _choose(wish: AddressRequest, family: str, pool: Pool, owner_of: Callable[[s
         owner = owner_of(requested)
         return ("", f"spec.loadBalancerIP: {wish.requested} belongs to {owner}") if owner else (requested, "")
     free = [one for one in wish.present if (":" in one) == (family == "IPv6") and pool.find(one) and not owner_of(one)]
-    found = free[0] if free else next((address for address in pool.of_family(family) if not owner_of(address)), "")
-    if not found:
-        return "", f"all {sum(1 for _ in pool.of_family(family))} addresses of the cluster's pool are in use"
-    return found, ""
+    found = free[0] if free else next((address for address in untried if not owner_of(address)), "")
+    return found, "" if found else f"all {pool.sizes[family]} addresses of the cluster's pool are in use"
 
 
 def _home(wish: AddressRequest, address: str, hosts: Sequence[Host]) -> str:

@@ -55,7 +55,8 @@ class LoadBalancerController(Controller):
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def of_service(one: Service) -> list[str]:
             # Services keep the ports they have, so changes of other Services only matter if one waits for a port.
-            return [ALL] if _is_ours(one) or _is_former(one) or self._services.indexed("waiting", ALL) else []
+            may_block = (one.spec.externalIPs or _outside(one)) and self._services.indexed("waiting", ALL)
+            return [ALL] if _is_ours(one) or _is_former(one) or may_block else []
 
         def of_node(node: Node) -> list[str]:
             return [ALL] if self._services.indexed("load balancer", ALL) or _host(node).notes else []

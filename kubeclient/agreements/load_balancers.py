@@ -1,5 +1,6 @@
 """What `skiff`, the controller for load balancers and the nodes' proxies agree on."""
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
@@ -17,13 +18,12 @@ class Pool:
     def __init__(self, parts: Sequence[str]) -> None:
         """Each part is an address, a range FIRST-LAST or a CIDR. Raises ValueError with a sentence."""
         self._ranges = [_range(part.strip()) for part in parts]
-        size = sum(int(last) - int(first) + 1 for first, last in self._ranges)
-        if size > MAX_ADDRESSES:
+        #: The number of addresses by family.
+        self.sizes: Counter[str] = Counter()
+        for first, last in self._ranges:
+            self.sizes[f"IPv{first.version}"] += int(last) - int(first) + 1
+        if (size := self.sizes.total()) > MAX_ADDRESSES:
             raise ValueError(f"the pool has {size} addresses; {MAX_ADDRESSES} is the most")
-
-    @property
-    def families(self) -> set[str]:
-        return {f"IPv{first.version}" for first, _ in self._ranges}
 
     def of_family(self, family: str) -> Iterator[str]:
         """The addresses of `IPv4` or `IPv6`."""

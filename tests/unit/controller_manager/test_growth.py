@@ -13,6 +13,7 @@ from controller_manager.endpointslice.mirroring import EndpointSliceMirroringCon
 from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.endpointslice.slices import MANAGED_BY, MANAGER, SERVICE_NAME
 from controller_manager.horizontalpodautoscaler.controller import Selectors
+from controller_manager.load_balancer.controller import ALL
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.replicaset.controller import ReplicaSetController
 from controller_manager.statefulset.controller import StatefulSetController
@@ -20,6 +21,7 @@ from controller_manager.volumes.claims import PersistentVolumeBinder
 from kubeclient.agreements.volumes import CLAIMS, VOLUMES
 from tests.steps import lines_run
 from tests.unit.controller_manager.caches import NOW, Caches, owner, patches, pod
+from tests.unit.controller_manager.test_load_balancer import SERVICES, Balanced
 
 SIMPLE = (
     *(DeploymentController, ReplicaSetController, NodeServersController),
@@ -114,3 +116,47 @@ def test_a_new_node_gets_the_lowest_free_range_without_a_look_at_all_others() ->
     assert costs[-1] < costs[1] + 100
     assert join("given by another", podCIDR="10.0.201.0/24") == "10.0.200.0/24"
     assert [join("a"), join("b")] == ["10.0.200.0/24", "10.0.202.0/24"]
+
+
+def test_a_claim_gets_the_smallest_volume_without_a_look_at_all_others() -> None:
+    def cost(count: int) -> int:
+        caches = Caches()
+        binder = PersistentVolumeBinder(caches.informers)
+        for size in range(count):
+            volume = {"metadata": {"name": str(size)}, "spec": {"capacity": {"storage": size}}}
+            caches.put(VOLUMES, {**volume, "status": {"phase": "Available"}})
+        caches.drop(VOLUMES, {"metadata": {"name": str(count // 2)}})
+        spec = {"resources": {"requests": {"storage": count // 2}}}
+        caches.put(CLAIMS, {"metadata": {"name": "a", "namespace": "x"}, "spec": spec})
+        assert patches(binder.reconcile("x/a", NOW))[0].path == f"{VOLUMES}/{count // 2 + 1}"
+        return lines_run(lambda: binder.reconcile("x/a", NOW))
+
+    assert cost(200) < cost(4) + 100
+
+
+def test_load_balancers_share_one_pass_through_the_pool() -> None:
+    def cost(count: int) -> int:
+        world = Balanced(f"10.0.0.1-10.0.0.{count // 2}")
+        for number in range(count):
+            world.service(f"s{number}")
+        return lines_run(lambda: world.controller.reconcile(ALL, NOW))
+
+    assert cost(200) < 4.5 * cost(50)
+
+
+def test_an_address_that_others_have_passed_over_is_free_for_the_service_that_names_it() -> None:
+    world = Balanced("10.0.0.1-10.0.0.3")
+    for name in "abc":
+        world.service(name, externalIPs=["10.0.0.1"] * (name == "b"))
+    assert [world.addresses(name) for name in "abc"] == [["10.0.0.2"], ["10.0.0.1"], ["10.0.0.3"]]
+
+
+def test_a_load_balancer_that_waits_is_only_woken_by_services_that_can_be_in_its_way() -> None:
+    world = Balanced("10.0.0.1")
+    world.service("holder", type="ClusterIP", externalIPs=["10.0.0.1"])
+    world.service("waits")
+    assert not world.addresses("waits")
+    world.service("plain", type="ClusterIP")
+    assert not world.keys
+    world.drop(SERVICES, "holder")
+    assert world.addresses("waits")

@@ -196,8 +196,19 @@ def not_supported(path: Path, value: Any, supported: Sequence[str] = ()) -> Fiel
     return FieldError(ErrorKind.NOT_SUPPORTED, str(path), value, detail)
 
 
-def duplicate(path: Path, value: Any) -> FieldError:
-    return FieldError(ErrorKind.DUPLICATE, str(path), value)
+def one_of(path: Path, value: Any, supported: Sequence[str]) -> Errors:
+    return [] if value in supported else [not_supported(path, value, supported)]
+
+
+def duplicate(path: Path, value: Any, detail: str = "") -> FieldError:
+    return FieldError(ErrorKind.DUPLICATE, str(path), value, detail)
+
+
+def once(path: Path, value: Any, seen: set[Any]) -> Errors:
+    """Refuses a value that is in `seen`, and adds it."""
+    if value in seen:
+        yield duplicate(path, value)
+    seen.add(value)
 
 
 def not_found(path: Path, value: Any, detail: str = "") -> FieldError:

@@ -5,13 +5,14 @@ Validation compiles the expressions as for evaluation, where the fields of objec
 
 import re
 from collections.abc import Mapping
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from apimachinery import Obj, names
-from apimachinery.fields import SPEC, Errors, Path, invalid, not_supported, required
-from apimachinery.kind import RESET_BY_STATUS, Kind, Rules
-from kinds.admissionregistration.webhook_configuration import RULES, condition, old_names, reserved
+from apimachinery.fields import SPEC, Errors, Path, invalid, one_of, required
+from apimachinery.kind import RESET_BY_STATUS, Kind
+from kinds.admissionregistration.webhook_configuration import COMMON, RULES, condition, old_names, reserved
 from kinds.parts.cells import AGE, NAME, UNSET, Cells, named_reference
 from kinds.parts.fields import same
 from kinds.parts.formats import Rule
@@ -66,19 +67,15 @@ def _policy(obj: Obj, old: Obj | None = None, *, mutating: bool = False) -> Erro
 def mutable(constraints: Obj, path: Path) -> Errors:
     """Mutating policies only apply to operations whose requests contain an object; `*` means all of these."""
     place = path.child("resourceRules", "operations")
-    return [
-        not_supported(place, operation, MUTABLE)
-        for rule in constraints.get("resourceRules") or ()
-        for operation in rule.get("operations") or ()
-        if operation not in MUTABLE
-    ]
+    for rule in constraints.get("resourceRules") or ():
+        for operation in rule.get("operations") or ():
+            yield from one_of(place, operation, MUTABLE)
 
 
 def _decisions(spec: Obj, name: str, expressions: "PolicyExpressions") -> Errors:
     validations, annotations = spec.get("validations") or [], spec.get("auditAnnotations") or []
     if not validations and not annotations:
         yield from [required(SPEC.child(field), _NOTHING) for field in ("validations", "auditAnnotations")]
-        return
     for where, validation in SPEC.child("validations").items(validations):
         yield from _validation(validation, where, expressions)
     place = SPEC.child("auditAnnotations")
@@ -138,14 +135,8 @@ def _policies(name: str, column: str, *, mutating: bool) -> Kind:
     return Kind(
         f"admissionregistration.k8s.io/v1 {name[:-1].lower()}ies {name} c all cat=api-extensions"
         + " status:status" * (not mutating),
-        rules=Rules(
-            parts=RULES,
-            create=rule,
-            update=rule,
-            create_on_update=False,
-            meta_on_update=True,
-            core_finalizers=False,
-            subresources={} if mutating else {"status": validate_status},
+        rules=replace(
+            COMMON, parts=RULES, create=rule, update=rule, subresources={} if mutating else {"status": validate_status}
         ),
         advice=old_names,
         columns=(NAME, column, "ParamKind|string||0|The kind of the policy's parameters.", AGE),
@@ -179,9 +170,7 @@ BINDING_PARTS: Mapping[str, Rule] = {
 def _kind(name: str) -> Kind:
     return Kind(
         f"admissionregistration.k8s.io/v1 {name.lower()}s {name} c all cat=api-extensions",
-        rules=Rules(
-            parts=BINDING_PARTS, create=reserved, create_on_update=False, meta_on_update=True, core_finalizers=False
-        ),
+        rules=replace(COMMON, parts=BINDING_PARTS),
         advice=old_names,
         columns=(
             NAME,

@@ -61,6 +61,8 @@ PARTS: Mapping[str, Rule] = {
     "ValidatingWebhook": _hook,
     "WebhookClientConfig": client,
 }
+#: Policies and their bindings have these, too, with other parts.
+COMMON = Rules(parts=PARTS, create=reserved, create_on_update=False, meta_on_update=True, core_finalizers=False)
 
 
 def _resources(listed: list[str], path: Path) -> Errors:
@@ -105,7 +107,7 @@ def warnings(obj: Obj, old: Obj | None) -> list[str]:
 def _kind(name: str) -> Kind:
     return Kind(
         f"admissionregistration.k8s.io/v1 {name.lower()}s {name} c all cat=api-extensions",
-        rules=Rules(parts=PARTS, create=reserved, create_on_update=False, meta_on_update=True, core_finalizers=False),
+        rules=COMMON,
         advice=warnings,
         columns=(NAME, "Webhooks|integer||0|How many webhooks this configuration holds.|#webhooks", AGE),
         generation=("webhooks",),

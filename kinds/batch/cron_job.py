@@ -7,12 +7,11 @@ from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, not_suppo
 from apimachinery.kind import Kind, Rules
 from kinds.batch import cron
 from kinds.batch.job import kind, validation
-from kinds.batch.job.kind import counted
 from kinds.batch.job.validation import NAME
 from kinds.parts import cells
 from kinds.parts.cells import AGE
 from kinds.podspec import defaults
-from kinds.podspec.advice import name
+from kinds.podspec.advice import is_changed, name
 
 _ZONE_PART = re.compile(r"(?!-|\.\.?$)[A-Za-z._0-9+-]{1,14}", re.ASCII)
 
@@ -67,7 +66,7 @@ def warnings(obj: Obj, old: Obj | None) -> Warnings:
     spec, path = obj["spec"], Path("spec", "jobTemplate", "spec")
     if old is None:
         yield from name(obj)
-    if old is None or counted(obj, old):
+    if is_changed(obj, old):
         yield from kind.spec_warnings(spec["jobTemplate"].get("spec") or {}, path)
     if old is not None and "TZ" in spec["schedule"]:
         yield (

@@ -1,7 +1,7 @@
 """LimitRanges: what the server fills in and refuses."""
 
 from apimachinery import Obj, names
-from apimachinery.fields import SPEC, Errors, Path, duplicate, forbidden, invalid, required
+from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, once, required
 from apimachinery.kind import Kind, Rules
 from apimachinery.quantity import Quantity
 from kinds.parts.amounts import container_resource_name, may_overcommit, resource_name
@@ -44,9 +44,7 @@ def validate(obj: Obj) -> Errors:
         if not wrong and "/" not in kind and kind not in LIMIT_TYPES:
             wrong.append(invalid(place.child("type"), kind, "must be a standard limit type or fully qualified"))
         yield from wrong
-        if kind in seen:
-            yield duplicate(place.child("type"), kind)
-        seen.add(kind)
+        yield from once(place.child("type"), kind, seen)
         yield from _limit(limit, kind, place)
 
 

@@ -5,19 +5,7 @@ from dataclasses import replace
 
 from apimachinery import Obj, names
 from apimachinery.conditions import condition
-from apimachinery.fields import (
-    SPEC,
-    STATUS,
-    ErrorKind,
-    Errors,
-    FieldError,
-    Path,
-    Warnings,
-    duplicate,
-    forbidden,
-    internal,
-    invalid,
-)
+from apimachinery.fields import SPEC, STATUS, Errors, Path, Warnings, duplicate, forbidden, internal, invalid
 from apimachinery.kind import Kind, Rules
 from apimachinery.selectable import in_spec
 from kinds.parts.addresses import network
@@ -79,7 +67,7 @@ def taints(listed: list[Obj], path: Path) -> Errors:
         yield from _taint(taint, place)
         pair = (taint.get("key") or "", taint.get("effect") or "")
         if pair in seen:
-            yield FieldError(ErrorKind.DUPLICATE, str(place), taint, "taints must be unique by key and effect pair")
+            yield duplicate(place, taint, "taints must be unique by key and effect pair")
         seen.add(pair)
 
 

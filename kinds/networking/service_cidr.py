@@ -13,7 +13,6 @@ def validate(obj: Obj) -> Errors:
     listed, place = (obj.get("spec") or {}).get("cidrs") or [], SPEC.child("cidrs")
     if not listed:
         yield required(place, "at least one CIDR required")
-        return
     if len(listed) > 2:
         yield invalid(place, {"cidrs": listed}, "may only hold up to 2 values")
         return

@@ -98,13 +98,13 @@ def unreserved_path(value: str, path: Path) -> Errors:
         yield invalid(path, value, "must not start with '..'")
 
 
-def _naming(*fields: str) -> Rule:
+def naming(*fields: str) -> Rule:
     """A reference that must have these fields."""
     return lambda reference, path: [required(path.child(field)) for field in fields if not reference.get(field)]
 
 
 def _secret(reference: Obj, path: Path) -> Errors:
-    yield from _naming("name", "namespace")(reference, path)
+    yield from naming("name", "namespace")(reference, path)
     for field, rule in (("name", names.dns1123_subdomain), ("namespace", names.dns1123_label)):
         if text := reference.get(field):
             yield from [invalid(path.child(field), text, wrong) for wrong in rule(text)]
@@ -181,8 +181,8 @@ FORMATS: Mapping[str, Rule] = {
     "signer-name": signer_name,
     "user-annotations": user_annotations,
     "trust-bundle-name": _trust_bundle_name,
-    "reference": _naming("name"),
-    "reference-in-namespace": _naming("name", "namespace"),
+    "reference": naming("name"),
+    "reference-in-namespace": naming("name", "namespace"),
     "secret": _secret,
     "quota": _quota,
     "topology-key": lambda key, path: [*([] if key else [required(path, "can not be empty")]), *label_key(key, path)],

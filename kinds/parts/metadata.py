@@ -5,18 +5,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from apimachinery import Obj, names
-from apimachinery.fields import (
-    Errors,
-    FieldError,
-    Path,
-    duplicate,
-    forbidden,
-    invalid,
-    not_supported,
-    quote,
-    required,
-    too_long,
-)
+from apimachinery.fields import Errors, FieldError, Path, forbidden, invalid, once, one_of, quote, required, too_long
 from component_base.short_texts import cached_if_short
 from kinds.parts.fields import same
 
@@ -165,12 +154,9 @@ def template_meta(meta: Obj, path: Path) -> Errors:
     """The metadata in a template: users may only set labels and annotations."""
     yield from valid_annotations(meta.get("annotations"), path.child("annotations"))
     yield from labels(meta.get("labels"), path.child("labels"))
-    rest = [
-        field
-        for field, value in meta.items()
-        if field not in {"annotations", "labels"} and (value or (field == _GRACE and value is not None))
-    ]
-    yield from [forbidden(path.child(field), "cannot be set") for field in rest]
+    for field, value in meta.items():
+        if field not in {"annotations", "labels"} and (value or (field == _GRACE and value is not None)):
+            yield forbidden(path.child(field), "cannot be set")
 
 
 def owner_references(references: Sequence[Obj], path: Path) -> Errors:
@@ -264,12 +250,9 @@ def conditions(listed: Sequence[Obj], path: Path) -> Errors:
     seen: set[str] = set()
     for place, one in path.items(listed):
         kind = one.get("type") or ""
-        if kind in seen:
-            yield duplicate(place.child("type"), kind)
-        seen.add(kind)
+        yield from once(place.child("type"), kind, seen)
         yield from label_key(kind, place.child("type"))
-        if one.get("status") not in {"True", "False", "Unknown"}:
-            yield not_supported(place.child("status"), one.get("status") or "", ["False", "True", "Unknown"])
+        yield from one_of(place.child("status"), one.get("status") or "", ("False", "True", "Unknown"))
         if (one.get("observedGeneration") or 0) < 0:
             detail = "must be greater than or equal to zero"
             yield invalid(place.child("observedGeneration"), one["observedGeneration"], detail)

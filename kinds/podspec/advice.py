@@ -230,9 +230,7 @@ def _variables(variables: Sequence[Obj], path: Path) -> Warnings:
 
 
 def _ports(containers: list[tuple[Obj, Path]]) -> list[str]:
-    listed = [
-        (p, path.child("ports").index(i)) for one, path in containers for i, p in enumerate(one.get("ports") or ())
-    ]
+    listed = [(port, place) for one, path in containers for place, port in path.each(one, "ports")]
     if len(listed) < 2 and not any(port.get("hostIP") for port, _ in listed):
         return []
     return [*islice(_unclear(listed), MOST_WARNINGS), *_repeated_names(listed)]
@@ -292,23 +290,20 @@ def _addresses(spec: Obj, path: Path) -> Warnings:
         yield from address(alias.get("ip") or "", where.child("ip"))
 
 
-_USES = {
-    True: "this is used in the Pod's hostname, which can result in surprising behavior; a DNS label is recommended",
-    False: "this is used in Pod names and hostnames, which can result in surprising behavior; "
-    "a DNS label is recommended",
-}
-
-
 def name(obj: Obj, *, pod: bool = False) -> list[str]:
     wrong = names.dns1123_label(obj["metadata"]["name"])
-    return [f"metadata.name: {_USES[pod]}: [{' '.join(wrong)}]"] if wrong else []
+    use = "the Pod's hostname" if pod else "Pod names and hostnames"
+    detail = f"this is used in {use}, which can result in surprising behavior; a DNS label is recommended"
+    return [f"metadata.name: {detail}: [{' '.join(wrong)}]"] if wrong else []
+
+
+def is_changed(obj: Obj, old: Obj | None) -> bool:
+    return old is None or obj["metadata"].get("generation") != old["metadata"].get("generation")
 
 
 def template(obj: Obj, old: Obj | None, path: Path = TEMPLATE) -> Warnings:
     """Warnings about the template, if it is new or has changed."""
-    if old is not None and obj["metadata"].get("generation") == old["metadata"].get("generation"):
-        return []
-    return template_of(obj["spec"].get("template"), path)
+    return template_of(obj["spec"].get("template"), path) if is_changed(obj, old) else []
 
 
 def template_of(given: Obj | None, path: Path) -> Warnings:

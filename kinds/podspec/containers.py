@@ -4,12 +4,24 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from apimachinery import Obj, names
-from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, not_found, not_supported, required
+from apimachinery.fields import (
+    Errors,
+    Path,
+    duplicate,
+    forbidden,
+    invalid,
+    not_found,
+    not_supported,
+    once,
+    one_of,
+    required,
+)
 from apimachinery.schema.definitions import enums
 from kinds.parts import amounts
 from kinds.parts.field_rules import TypeRules
 from kinds.podspec import environment, security
 
+_PROBES = ("livenessProbe", "readinessProbe", "startupProbe")
 INIT_ONLY = "may not be set for init containers without restartPolicy=Always"
 #: The only fields that an ephemeral container may have.
 EPHEMERAL_FIELDS = frozenset(
@@ -36,9 +48,7 @@ class Surroundings:
 def regular(listed: Sequence[Obj], around: Surroundings, path: Path) -> Errors:
     for place, container in path.items(listed):
         yield from _every(container, around, place)
-        yield from _lifecycle(container, around.grace, around.system, place)
-        for field in ("livenessProbe", "readinessProbe", "startupProbe"):
-            yield from _probe(container, field, place)
+        yield from _lasting(container, around, place)
     yield from host_port_conflicts(listed, path)
 
 
@@ -55,17 +65,12 @@ def init(listed: Sequence[Obj], others: Sequence[Obj], around: Surroundings, pat
         elif name:
             seen.add(name)
         yield from host_port_conflicts([container], path)
-        sidecar = container.get("restartPolicy") == "Always"
-        if sidecar:
-            yield from _lifecycle(container, around.grace, around.system, place)
-        elif container.get("lifecycle") is not None:
-            yield forbidden(place.child("lifecycle"), INIT_ONLY)
-        for field in ("livenessProbe", "readinessProbe", "startupProbe"):
-            if sidecar:
-                yield from _probe(container, field, place)
-            elif container.get(field) is not None:
-                yield forbidden(place.child(field), INIT_ONLY)
-        if not sidecar:
+        if container.get("restartPolicy") == "Always":
+            yield from _lasting(container, around, place)
+        else:
+            for field in ("lifecycle", *_PROBES):
+                if container.get(field) is not None:
+                    yield forbidden(place.child(field), INIT_ONLY)
             for spot, policy in place.each(container, "resizePolicy"):
                 if policy.get("restartPolicy") == "RestartContainer":
                     where = spot.child("restartPolicy")
@@ -80,9 +85,7 @@ def ephemeral(listed: Sequence[Obj], spec: Obj, around: Surroundings, path: Path
         name = container.get("name") or ""
         yield from _every(container, around, place, _ephemeral)
         yield from trimmed_image(container, place)
-        if name in seen:
-            yield duplicate(place.child("name"), name)
-        seen.add(name)
+        yield from once(place.child("name"), name, seen)
         target = container.get("targetContainerName")
         if target and target not in others:
             yield not_found(place.child("targetContainerName"), target)
@@ -132,12 +135,9 @@ def _resize_policies(listed: Sequence[Obj], pod_policy: str, path: Path) -> Erro
     seen: set[str] = set()
     for place, one in path.items(listed):
         resource, policy = one.get("resourceName") or "", one.get("restartPolicy") or ""
-        if resource in seen:
-            yield duplicate(place, resource)
-        seen.add(resource)
+        yield from once(place, resource, seen)
         for value, known in ((resource, ("cpu", "memory")), (policy, ("NotRequired", "RestartContainer"))):
-            if value not in known:
-                yield not_supported(path, value, known) if value else required(path)
+            yield from one_of(path, value, known) if value else [required(path)]
         if pod_policy == "Never" and policy != "NotRequired":
             yield invalid(path, policy, "must be 'NotRequired' when pod `restartPolicy` is 'Never'")
 
@@ -149,29 +149,29 @@ def host_port_conflicts(listed: Sequence[Obj], path: Path) -> Errors:
             if not port.get("hostPort"):
                 continue
             text = f"{port.get('protocol') or ''}/{port.get('hostIP') or ''}/{port['hostPort']}"
-            if text in taken:
-                yield duplicate(where.child("hostPort"), text)
-            taken.add(text)
+            yield from once(where.child("hostPort"), text, taken)
 
 
 def _handler(holder: Obj, kinds: tuple[str, ...], grace: int | None, path: Path) -> Errors:
     given = [kind for kind in kinds if holder.get(kind) is not None]
     if not given:
         yield required(path, "must specify a handler type")
-        return
     yield from [forbidden(path.child(kind), "may not specify more than 1 handler type") for kind in given[1:]]
     seconds = (holder.get("sleep") or {}).get("seconds") or 0
-    if grace is not None and given[0] == "sleep" and not 0 <= seconds <= grace:
+    if grace is not None and given[:1] == ["sleep"] and not 0 <= seconds <= grace:
         detail = f"must be non-negative and less than terminationGracePeriodSeconds ({grace})"
         yield invalid(path.child("sleep"), seconds, detail)
 
 
-def _probe(container: Obj, field: str, path: Path) -> Errors:
-    """The liveness, readiness or startup probe of a container, if it has one."""
-    wanted = container.get(field)
-    if wanted is None:
-        return
-    place = path.child(field)
+def _lasting(container: Obj, around: Surroundings, path: Path) -> Errors:
+    """What only regular containers and sidecars may have."""
+    yield from _lifecycle(container.get("lifecycle") or {}, around.grace, around.system, path.child("lifecycle"))
+    for field in _PROBES:
+        if container.get(field) is not None:
+            yield from _probe(container[field], field, path.child(field))
+
+
+def _probe(wanted: Obj, field: str, place: Path) -> Errors:
     yield from _handler(wanted, ("exec", "httpGet", "tcpSocket", "grpc"), None, place)
     grace = wanted.get("terminationGracePeriodSeconds")
     if field == "readinessProbe":
@@ -181,12 +181,8 @@ def _probe(container: Obj, field: str, path: Path) -> Errors:
         yield invalid(place.child("successThreshold"), wanted.get("successThreshold") or 0, "must be 1")
 
 
-def _lifecycle(container: Obj, grace: int | None, system: str | None, path: Path) -> Errors:
+def _lifecycle(wanted: Obj, grace: int | None, system: str | None, place: Path) -> Errors:
     """`system` is the pod's `spec.os.name`, on which the allowed stop signals depend."""
-    wanted = container.get("lifecycle")
-    if wanted is None:
-        return
-    place = path.child("lifecycle")
     for field in ("postStart", "preStop"):
         if wanted.get(field) is not None:
             kinds = ("exec", "httpGet", "tcpSocket", "sleep")

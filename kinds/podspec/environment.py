@@ -4,16 +4,15 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 
 from apimachinery import Obj, names
-from apimachinery.fields import Errors, Path, forbidden, invalid, not_found, not_supported, required
+from apimachinery.fields import Errors, Path, forbidden, invalid, not_found, not_supported, one_of, required
 from kinds.parts.formats import Rule, relative_path
 
-_KNOWN_FIELDS = frozenset(
-    {
-        "metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid",
-        "spec.nodeName", "spec.restartPolicy", "spec.serviceAccountName", "spec.schedulerName", "status.phase",
-        "status.hostIP", "status.hostIPs", "status.podIP", "status.podIPs",
-    }
-)  # fmt: skip
+ENVIRONMENT_FIELDS = {
+    "metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName",
+    "status.hostIP", "status.hostIPs", "status.podIP", "status.podIPs",
+}  # fmt: skip
+DOWNWARD_FIELDS = {"metadata.name", "metadata.namespace", "metadata.labels", "metadata.annotations", "metadata.uid"}
+_KNOWN_FIELDS = ENVIRONMENT_FIELDS | DOWNWARD_FIELDS | {"spec.restartPolicy", "spec.schedulerName", "status.phase"}
 _ONE_OF_TABLE = re.compile(r"metadata\.(annotations|labels)\['(.*)'\]", re.DOTALL)
 _AMOUNTS = ("cpu", "ephemeral-storage", "memory")
 CONTAINER_RESOURCES = tuple(f"{side}.{name}" for side in ("limits", "requests") for name in _AMOUNTS)
@@ -48,12 +47,6 @@ def container_resource(reference: Obj, path: Path, *, in_volume: bool) -> Errors
         yield invalid(path.child("divisor"), reference["divisor"], f"must be one of {', '.join(known)}")
 
 
-ENVIRONMENT_FIELDS = frozenset(
-    {
-        "metadata.name", "metadata.namespace", "metadata.uid", "spec.nodeName", "spec.serviceAccountName",
-        "status.hostIP", "status.hostIPs", "status.podIP", "status.podIPs",
-    }
-)  # fmt: skip
 PROPAGATIONS = ("Bidirectional", "HostToContainer", "None")
 
 
@@ -64,10 +57,7 @@ def _variable(variable: Obj, path: Path) -> Errors:
     kinds = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
     count = sum(source.get(kind) is not None for kind in kinds)
     if not count:
-        detail = (
-            "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef`, `secretKeyRef` or `fileKeyRef`"
-        )
-        return [invalid(place, "", detail)]
+        return [invalid(place, "", f"must specify one of: `{'`, `'.join(kinds[:-1])}` or `{kinds[-1]}`")]
     if variable.get("value"):
         return [invalid(place, "", "may not be specified when `value` is not empty")]
     return [invalid(place, "", "may not have more than one field specified at a time")] if count > 1 else []
@@ -109,17 +99,14 @@ def mounts(container: Obj, volumes: Mapping[str, Obj], path: Path) -> Errors:
 
 def _mount_options(mount: Obj, container: Obj, place: Path, path: Path) -> Errors:
     sub, expression = mount.get("subPath") or "", mount.get("subPathExpr") or ""
-    if sub:
-        yield from relative_path(sub, path.child("subPath"))
-    if expression:
-        if sub:
-            yield invalid(place.child("subPathExpr"), expression, "subPathExpr and subPath are mutually exclusive")
-        yield from relative_path(expression, path.child("subPathExpr"))
+    yield from relative_path(sub, path.child("subPath"))
+    if sub and expression:
+        yield invalid(place.child("subPathExpr"), expression, "subPathExpr and subPath are mutually exclusive")
+    yield from relative_path(expression, path.child("subPathExpr"))
     propagation = mount.get("mountPropagation")
     if propagation is not None:
         where = path.child("mountPropagation")
-        if propagation not in PROPAGATIONS:
-            yield not_supported(where, propagation, PROPAGATIONS)
+        yield from one_of(where, propagation, PROPAGATIONS)
         if propagation == "Bidirectional" and not (container.get("securityContext") or {}).get("privileged"):
             yield forbidden(where, "Bidirectional mount propagation is available only to privileged containers")
     recursive = mount.get("recursiveReadOnly")

@@ -15,7 +15,6 @@ def node_selector(selector: Obj, path: Path) -> Errors:
     terms = selector.get("nodeSelectorTerms") or ()
     if not terms:
         yield required(path.child("nodeSelectorTerms"), "must have at least one node selector term")
-        return
     for place, term in path.child("nodeSelectorTerms").items(terms):
         yield from node_selector_term(term, place)
 

@@ -47,11 +47,9 @@ def seccomp_annotations(annotations: Obj, path: Path) -> Errors:
     for key, value in annotations.items():
         if key != SECCOMP_POD and not key.startswith(SECCOMP_CONTAINER):
             continue
-        if value in {"runtime/default", "docker/default", "unconfined"}:
-            continue
         if value.startswith("localhost/"):
             yield from relative_path(value.removeprefix("localhost/"), path.child(key))
-        else:
+        elif value not in {"runtime/default", "docker/default", "unconfined"}:
             yield invalid(path.child(key), value, "must be a valid seccomp profile")
 
 

@@ -112,7 +112,7 @@ def _pod_spec(spec: Obj, path: Path, bearer: Bearer) -> Errors:
     yield from _pod_level_resources(spec, around, path)
     yield from _host_network_ports(spec, path, is_pod=bearer.is_pod)
     yield from security.sysctls(spec, path.child("securityContext", "sysctls"))
-    yield from _dns_config(spec, path.child("dnsConfig"))
+    yield from _dns_config(spec.get("dnsConfig") or {}, path.child("dnsConfig"))
     for place, gate in path.each(spec, "schedulingGates"):
         yield from label_key(gate.get("name") or "", place)
     constraints = spec.get("topologySpreadConstraints") or ()
@@ -185,10 +185,7 @@ def _host_network_ports(spec: Obj, path: Path, *, is_pod: bool) -> Errors:
                 yield invalid(spot.child("hostPort"), host, "must match `containerPort` when `hostNetwork` is true")
 
 
-def _dns_config(spec: Obj, path: Path) -> Errors:
-    config = spec.get("dnsConfig")
-    if config is None:
-        return
+def _dns_config(config: Obj, path: Path) -> Errors:
     servers, searches = config.get("nameservers") or [], config.get("searches") or []
     if len(servers) > 3:
         yield invalid(path.child("nameservers"), servers, "must not have more than 3 nameservers")
@@ -210,12 +207,10 @@ def _system(spec: Obj, path: Path) -> Errors:
         return windows.forbidden_fields(spec, each_container(spec, path), path)
     if system != "linux":
         return []
-    contexts = [(spec.get("securityContext") or {}, path.child("securityContext"))]
-    contexts += [
-        (one.get("securityContext") or {}, place.child("securityContext")) for one, place in each_container(spec, path)
-    ]
+    holders = (spec, path), *each_container(spec, path)
+    places = [at for one, at in holders if (one.get("securityContext") or {}).get("windowsOptions") is not None]
     detail = "windows options cannot be set for a linux pod"
-    return [forbidden(p.child("windowsOptions"), detail) for c, p in contexts if c.get("windowsOptions") is not None]
+    return [forbidden(place.child("securityContext", "windowsOptions"), detail) for place in places]
 
 
 def _file_key_volumes(spec: Obj, path: Path) -> Errors:

@@ -10,7 +10,7 @@ from kinds.parts.field_rules import TypeRules
 from kinds.parts.formats import unreserved_path
 from kinds.parts.signers import longest
 from kinds.podspec import claims, storage_systems
-from kinds.podspec.environment import container_resource, object_field
+from kinds.podspec.environment import DOWNWARD_FIELDS, container_resource, object_field
 
 DUPLICATE_PATH = "conflicting duplicate paths"
 #: In the order in which upstream looks for them: the first one counts.
@@ -20,9 +20,6 @@ SOURCES = (
     "flexVolume", "configMap", "azureFile", "vsphereVolume", "photonPersistentDisk", "portworxVolume", "azureDisk",
     "storageos", "projected", "scaleIO", "csi", "ephemeral", "image",
 )  # fmt: skip
-DOWNWARD_FIELDS = frozenset(
-    {"metadata.name", "metadata.namespace", "metadata.labels", "metadata.annotations", "metadata.uid"}
-)
 _CERTIFICATE_FILES = ("credentialBundlePath", "keyPath", "certificateChainPath")
 
 

@@ -1,7 +1,7 @@
 """Validation of Deployments, ReplicaSets, StatefulSets, DaemonSets, ReplicationControllers and ControllerRevisions."""
 
 from apimachinery import Obj
-from apimachinery.fields import SPEC, Errors, forbidden, invalid, not_supported
+from apimachinery.fields import SPEC, Errors, forbidden, invalid, one_of
 from apimachinery.selectors import from_label_selector
 from kinds.podspec.validation import pod_template
 
@@ -31,8 +31,7 @@ def template(spec: Obj, kind: str, broken: str | None = "invalid label selector"
 
 def runs_for_ever(spec: Obj, kind: str) -> Errors:
     pod = (spec.get("template") or {}).get("spec") or {}
-    if pod.get("restartPolicy") != "Always":
-        yield not_supported(TEMPLATE.child("spec", "restartPolicy"), pod.get("restartPolicy") or "", ("Always",))
+    yield from one_of(TEMPLATE.child("spec", "restartPolicy"), pod.get("restartPolicy") or "", ("Always",))
     if pod.get("activeDeadlineSeconds") is not None:
         place = TEMPLATE.child("spec", "activeDeadlineSeconds")
         yield forbidden(place, f"activeDeadlineSeconds in {kind} is not Supported")

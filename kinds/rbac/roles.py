@@ -3,7 +3,7 @@
 from functools import partial
 
 from apimachinery import Obj, names
-from apimachinery.fields import Errors, Path, invalid, not_supported, required
+from apimachinery.fields import Errors, Path, invalid, not_supported, one_of, required
 from apimachinery.kind import Kind, Rules
 from kinds.parts.cells import AGE, NAME, Cells
 from kinds.parts.metadata import label_selector
@@ -42,8 +42,7 @@ CLUSTER_ROLE = Kind(
 def _binding(obj: Obj, *, namespaced: bool) -> Errors:
     kind = (obj.get("roleRef") or {}).get("kind") or ""
     known = ("Role", "ClusterRole") if namespaced else ("ClusterRole",)
-    if kind not in known:
-        yield not_supported(Path("roleRef", "kind"), kind, known)
+    yield from one_of(Path("roleRef", "kind"), kind, known)
     for where, subject in Path("subjects").items(obj.get("subjects")):
         if subject.get("kind") == "ServiceAccount" and subject.get("apiGroup"):
             yield not_supported(where.child("apiGroup"), subject["apiGroup"], ("",))

@@ -70,12 +70,12 @@ def _key(device: Obj) -> tuple[str, ...]:
 def _device_claim(wanted: Obj, path: Path) -> Errors:
     """Constraints and configurations name requests, or alternatives of requests as `request/alternative`."""
     for field in ("constraints", "config"):
-        for place, item in path.each(wanted, field):
-            yield from _names(wanted, item.get("requests") or (), place.child("requests"))
+        yield from _names(wanted, wanted.get(field), path.child(field))
 
 
-def _names(wanted: Obj, listed: Sequence[str], path: Path) -> Errors:
-    return [error for index, text in enumerate(listed) for error in _reference(wanted, text, path.index(index))]
+def _names(wanted: Obj, items: Sequence[Obj] | None, path: Path) -> Errors:
+    for place, item in path.items(items):
+        yield from [error for at, text in place.each(item, "requests") for error in _reference(wanted, text, at)]
 
 
 def _reference(wanted: Obj, text: str, path: Path) -> Errors:
@@ -109,8 +109,7 @@ def validate_status(new: Obj, old: Obj) -> Errors:
     place = STATUS.child("allocation", "devices")
     for spot, one in place.each(given, "results"):
         yield from _reference(wanted, one.get("request") or "", spot.child("request"))
-    for index, one in enumerate(given.get("config") or ()):
-        yield from _names(wanted, one.get("requests") or (), place.child("config").index(index).child("requests"))
+    yield from _names(wanted, given.get("config"), place.child("config"))
 
 
 def row(obj: Obj, now: float) -> Cells:

@@ -39,8 +39,7 @@ def _spec(spec: Obj, path: Path) -> Errors:
         yield too_many(path.child("devices"), len(offered), limit)
         return
     by_device = bool(spec.get("perDeviceNodeSelection"))
-    places = enumerate(offered)
-    yield from [e for i, one in places for e in _device_place(one, by_device, path.child("devices").index(i))]
+    yield from [error for at, one in path.each(spec, "devices") for error in _device_place(one, by_device, at)]
 
 
 def _where(spec: Obj, path: Path) -> Errors:

@@ -3,7 +3,7 @@
 from typing import Any
 
 from apimachinery import Obj
-from apimachinery.fields import Errors, FieldError, Path, forbidden, invalid, not_supported, required
+from apimachinery.fields import Errors, FieldError, Path, forbidden, invalid, one_of, required
 from kinds.custom.schema import EMBEDDED, INT_OR_STRING, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES
 from kinds.parts.fields import repeats
 
@@ -15,6 +15,8 @@ _LEVELS = {
 }
 #: Field -> the value that it must have in an alternative (anyOf, not, ...).
 _STRUCTURE = {
+    "type": "empty",
+    "additionalProperties": "undefined",
     "default": "undefined",
     "title": "empty",
     "description": "empty",
@@ -68,9 +70,7 @@ def _structural(schema: Obj, level: str, path: Path) -> Errors:
 def _typed(schema: Obj, kind: str, level: str, path: Path) -> Errors:
     embedded = schema.get(EMBEDDED)
     if embedded and kind != "object":
-        detail = f"must be object if {EMBEDDED} is true"
-        place = path.child("type")
-        yield invalid(place, kind, detail) if kind else required(place, detail)
+        yield from _must_be(schema, "object", f"{EMBEDDED} is true", path)
     elif not kind and not schema.get(INT_OR_STRING) and not schema.get(PRESERVE):
         yield required(path.child("type"), _LEVELS[level])
     if embedded and schema.get("additionalProperties") is not None:
@@ -83,21 +83,14 @@ def _typed(schema: Obj, kind: str, level: str, path: Path) -> Errors:
 def _metadata(schema: Obj, level: str, path: Path) -> Errors:
     """The server knows kind, apiVersion and metadata itself; schemas may only narrow names."""
     properties = schema.get("properties") or {}
-    checked = level == "root" or bool(schema.get(EMBEDDED))
     place = path.child("properties")
-    if checked:
-        for name in ("kind", "apiVersion"):
-            if name in properties and properties[name].get("type") != "string":
-                kind = properties[name].get("type") or ""
-                yield invalid(place.key(name).child("type"), kind, "must be string")
-    metadata = properties.get("metadata")
-    if metadata is not None:
-        if checked and metadata.get("type") != "object":
-            kind = metadata.get("type") or ""
-            yield invalid(place.key("metadata").child("type"), kind, "must be object")
-        if level == "root" and _says_more(metadata):
-            detail = "must not specify anything other than name and generateName, but metadata is implicitly specified"
-            yield forbidden(place.key("metadata"), detail)
+    if level == "root" or schema.get(EMBEDDED):
+        for name, wanted in (("kind", "string"), ("apiVersion", "string"), ("metadata", "object")):
+            if properties.get(name) is not None and (kind := properties[name].get("type") or "") != wanted:
+                yield invalid(place.key(name).child("type"), kind, f"must be {wanted}")
+    if level == "root" and _says_more(properties.get("metadata") or {}):
+        detail = "must not specify anything other than name and generateName, but metadata is implicitly specified"
+        yield forbidden(place.key("metadata"), detail)
     if schema.get(EMBEDDED) and not schema.get(PRESERVE) and not properties:
         yield required(place, f"must not be empty if {EMBEDDED} is true without {PRESERVE}")
 
@@ -139,10 +132,6 @@ def _nested(schema: Obj, path: Path, *, skip_any: bool = False) -> Errors:
         yield from _nested(schema["items"], path.child("items"))
     for name, one in (schema.get("properties") or {}).items():
         yield from _nested(one, path.child("properties").key(name))
-    if schema.get("type"):
-        yield forbidden(path.child("type"), "must be empty to be structural")
-    if schema.get("additionalProperties") is not None:
-        yield forbidden(path.child("additionalProperties"), "must be undefined to be structural")
     for field, state in _STRUCTURE.items():
         value = schema.get(field)
         if value is not None and (value or state == "undefined"):
@@ -177,7 +166,7 @@ def _must_be(schema: Obj, kind: str, reason: str, path: Path) -> Errors:
     actual, place = schema.get("type") or "", path.child("type")
     if actual == kind:
         return []
-    detail = f"must be {kind} if {reason} is specified"
+    detail = f"must be {kind} if {reason}"
     return [invalid(place, actual, detail) if actual else required(place, detail)]
 
 
@@ -185,20 +174,18 @@ def map_type(schema: Obj, path: Path) -> Errors:
     kind = schema.get(MAP_TYPE)
     if kind is None:
         return
-    yield from _must_be(schema, "object", MAP_TYPE, path)
-    if kind not in {"atomic", "granular"}:
-        yield not_supported(path.child(MAP_TYPE), kind, ("atomic", "granular"))
+    yield from _must_be(schema, "object", f"{MAP_TYPE} is specified", path)
+    yield from one_of(path.child(MAP_TYPE), kind, ("atomic", "granular"))
 
 
 def list_type(schema: Obj, path: Path) -> Errors:
     kind, keys, items = schema.get(LIST_TYPE), schema.get(LIST_KEYS) or [], schema.get("items")
     if kind is not None:
-        wrong = [*_must_be(schema, "array", LIST_TYPE, path)]
+        wrong = [*_must_be(schema, "array", f"{LIST_TYPE} is specified", path)]
         yield from wrong
         if not wrong and kind == "set" and isinstance(items, dict):
             yield from _set_items(items, path.child("items"))
-        if kind not in {"atomic", "set", "map"}:
-            yield not_supported(path.child(LIST_TYPE), kind, ("atomic", "set", "map"))
+        yield from one_of(path.child(LIST_TYPE), kind, ("atomic", "set", "map"))
     if keys and kind != "map":
         detail = f"must be map if {LIST_KEYS} is non-empty"
         place = path.child(LIST_TYPE)

@@ -10,21 +10,11 @@ from urllib.parse import urlsplit
 
 from apimachinery import Obj, names
 from apimachinery.conditions import is_true
-from apimachinery.fields import (
-    SPEC,
-    Errors,
-    Path,
-    duplicate,
-    forbidden,
-    invalid,
-    not_supported,
-    quote,
-    required,
-    too_many,
-)
+from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, once, one_of, quote, required, too_many
 from kinds.apiextensions.custom_resource_definition import schemas
 from kinds.parts import webhooks
 from kinds.parts.fields import same
+from kinds.parts.formats import naming
 from kinds.parts.metadata import immutable
 
 STORED = Path("status", "storedVersions")
@@ -48,9 +38,7 @@ def _hoisted(spec: Obj) -> Obj:
     """The spec in that form, with the common parts of all versions moved up."""
     versions = [dict(version) for version in spec.get("versions") or ()]
     result = {**spec, "versions": versions}
-    if not versions:
-        return result
-    for field in _SHARED:
+    for field in _SHARED if versions else ():
         first = versions[0].get(field)
         if all(same(version.get(field), first) for version in versions):
             for version in versions:
@@ -128,19 +116,16 @@ def _approval(obj: Obj, old: Obj | None) -> Errors:
     group = f".{(obj.get('spec') or {}).get('group') or ''}"
     if not group.endswith((".k8s.io", ".kubernetes.io")):
         return []
-    if _is_approved(obj) or (old is not None and not _is_approved(old)):
+    value, before = (((one.get("metadata") or {}).get("annotations") or {}).get(APPROVAL) for one in (obj, old or {}))
+    if _is_approved(value or "") or (old is not None and not _is_approved(before or "")):
         return []
-    place, value = (
-        Path("metadata", "annotations").key(APPROVAL),
-        (obj["metadata"].get("annotations") or {}).get(APPROVAL),
-    )
+    place = Path("metadata", "annotations").key(APPROVAL)
     must = f"protected groups must have approval annotation {quote(APPROVAL)}"
     how = 'with either a URL or a reason starting with "unapproved"'
     return [invalid(place, value, f"{must} {how}, {_SEE}") if value else required(place, f"{must}, {_SEE}")]
 
 
-def _is_approved(obj: Obj) -> bool:
-    text = ((obj.get("metadata") or {}).get("annotations") or {}).get(APPROVAL) or ""
+def _is_approved(text: str) -> bool:
     try:
         return text.startswith("unapproved") or all(urlsplit(text)[:2])
     except ValueError:
@@ -151,11 +136,8 @@ def _spec(raw: Obj) -> Errors:
     spec = _hoisted(raw)
     versions = spec["versions"]
     yield from _group(spec.get("group") or "")
-    scope = spec.get("scope") or ""
-    if not scope:
-        yield required(SPEC.child("scope"))
-    elif scope not in {"Cluster", "Namespaced"}:
-        yield not_supported(SPEC.child("scope"), scope, ("Cluster", "Namespaced"))
+    scope, place = spec.get("scope"), SPEC.child("scope")
+    yield from one_of(place, scope, ("Cluster", "Namespaced")) if scope else [required(place)]
     if (spec.get("validation") or {}).get("openAPIV3Schema") is None:
         yield from [
             required(where.child("schema", "openAPIV3Schema"))
@@ -175,11 +157,7 @@ def _spec(raw: Obj) -> Errors:
     if sum(bool(version.get("storage")) for version in versions) != 1:
         yield invalid(SPEC.child("versions"), listed, "must have exactly one version marked as storage version")
     wanted = spec.get("names") or {}
-    yield from [
-        required(SPEC.child("names", field))
-        for field in ("plural", "singular", "kind", "listKind")
-        if not wanted.get(field)
-    ]
+    yield from naming("plural", "singular", "kind", "listKind")(wanted, SPEC.child("names"))
     yield from _names(wanted, SPEC.child("names"))
     yield from _shared(spec)
 
@@ -257,14 +235,11 @@ def _labels(listed: list[str], path: Path) -> Errors:
 
 
 def _column(column: Obj, path: Path) -> Errors:
-    if not column.get("name"):
-        yield required(path.child("name"))
+    yield from naming("name")(column, path)
     kind, form = column.get("type") or "", column.get("format") or ""
     detail = f"must be one of {','.join(COLUMN_TYPES)}"
-    if not kind:
-        yield required(path.child("type"), detail)
-    elif kind not in COLUMN_TYPES:
-        yield invalid(path.child("type"), kind, detail)
+    if kind not in COLUMN_TYPES:
+        yield invalid(path.child("type"), kind, detail) if kind else required(path.child("type"), detail)
     if form and form not in COLUMN_FORMATS:
         yield invalid(path.child("format"), form, f"must be one of {','.join(COLUMN_FORMATS)}")
     json_path = column.get("jsonPath") or ""
@@ -306,9 +281,7 @@ def _selectable(fields: list[Obj], schema: Obj, path: Path) -> Errors:
             yield invalid(place, text, "must not point to fields in metadata")
         if target.get("type") not in {"string", "boolean", "integer"}:
             yield invalid(place, text, _SCALAR)
-        if text in seen:
-            yield duplicate(place, text)
-        seen.add(text)
+        yield from once(place, text, seen)
     if len(seen) > MOST_SELECTABLE:
         yield too_many(path, len(seen), MOST_SELECTABLE)
 
@@ -328,10 +301,8 @@ def _follow(text: str, schema: Obj) -> Obj | None:
 
 def _conversion(conversion: Obj, path: Path) -> Errors:
     strategy, webhook = conversion.get("strategy") or "", conversion.get("webhook") or {}
-    if not strategy:
-        yield required(path.child("strategy"))
-    elif strategy not in {"None", "Webhook"}:
-        yield not_supported(path.child("strategy"), strategy, ("None", "Webhook"))
+    place = path.child("strategy")
+    yield from one_of(place, strategy, ("None", "Webhook")) if strategy else [required(place)]
     parts = (
         ("webhookClientConfig", webhook.get("clientConfig"), webhooks.client),
         ("conversionReviewVersions", webhook.get("conversionReviewVersions") or None, webhooks.review_versions),

@@ -9,7 +9,7 @@ from kinds.batch.job import validation as job_validation
 from kinds.parts import ages
 from kinds.parts.cells import AGE, NAME, TEMPLATE, Cells, parts
 from kinds.podspec import defaults
-from kinds.podspec.advice import name, template_of
+from kinds.podspec.advice import is_changed, name, template_of
 
 
 def default(obj: Obj) -> None:
@@ -23,12 +23,8 @@ def default(obj: Obj) -> None:
 def warnings(obj: Obj, old: Obj | None) -> Warnings:
     if old is None:
         yield from name(obj)
-    if old is None or counted(obj, old):
+    if is_changed(obj, old):
         yield from spec_warnings(obj["spec"], Path("spec"))
-
-
-def counted(obj: Obj, old: Obj) -> bool:
-    return bool(obj["metadata"].get("generation") != old["metadata"].get("generation"))
 
 
 def spec_warnings(spec: Obj, path: Path) -> Warnings:

@@ -8,7 +8,7 @@ from apimachinery.fields import SPEC, Errors, Path, invalid, not_supported, requ
 from apimachinery.selectors import from_label_selector
 from kinds.batch.indexes import count_indexes
 from kinds.batch.job.writing import CONTROLLER_UID_LABELS, JOB_NAME_LABELS
-from kinds.parts.fields import same, take
+from kinds.parts.fields import take
 from kinds.parts.metadata import immutable, label_selector
 from kinds.podspec.validation import pod_template
 
@@ -58,8 +58,7 @@ def _whole_spec(spec: Obj) -> Errors:
     wanted = spec.get("selector")
     if wanted is None:
         yield required(SPEC.child("selector"))
-    else:
-        yield from label_selector(wanted, SPEC.child("selector"))
+    yield from label_selector(wanted, SPEC.child("selector"))
     labels = ((spec.get("template") or {}).get("metadata") or {}).get("labels") or {}
     if _misses(wanted, labels):
         place = SPEC.child("template", "metadata", "labels")
@@ -176,4 +175,4 @@ def _template_update(spec: Obj, before: Obj, status: Obj) -> Errors:
             for one, other in zip(mine, theirs, strict=True):
                 if one.get("name") == other.get("name"):
                     take(other, one, "resources")
-    return [] if same(pod, known_pod) else immutable(pod, known_pod, SPEC.child("template.spec"))
+    return immutable(pod, known_pod, SPEC.child("template.spec"))

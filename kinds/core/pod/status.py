@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from apimachinery import Obj, names
 from apimachinery.fields import STATUS, Errors, Path, duplicate, forbidden, internal, invalid, required
 from kinds.core.pod.validation import annotation_changes
-from kinds.parts.metadata import immutable
+from kinds.parts.metadata import immutable, label_key
 
 #: List of statuses -> the list of containers that they are about.
 LISTS = {
@@ -57,11 +57,10 @@ def extended_claim(claim: Obj, spec: Obj) -> Errors:
     place, mappings = path.child("requestMappings"), claim.get("requestMappings") or ()
     if not mappings:
         yield required(place, "at least one request mapping is required")
+    fields = "containerName", "resourceName", "requestName"
     seen: set[tuple[str, ...]] = set()
     for where, one in place.items(mappings):
-        container, resource, request = key = tuple(
-            one.get(field) or "" for field in ("containerName", "resourceName", "requestName")
-        )
+        container, resource, request = key = tuple(one.get(field) or "" for field in fields)
         if container not in containers:
             detail = "must match the name of an entry in spec.initContainers.name or spec.containers.name"
             yield invalid(where.child("containerName"), container, detail)
@@ -73,8 +72,7 @@ def extended_claim(claim: Obj, spec: Obj) -> Errors:
             yield invalid(where.child("resourceName"), resource, detail)
         yield from [invalid(path.child("requestName"), request, text) for text in names.dns1123_label(request)]
         if key in seen:
-            shown = zip(("containerName", "resourceName", "requestName"), key, strict=True)
-            yield from [duplicate(where.child(field), value) for field, value in shown]
+            yield from [duplicate(where.child(field), value) for field, value in zip(fields, key, strict=True)]
         seen.add(key)
     name, place = claim.get("resourceClaimName") or "", path.child("resourceClaimName")
     if name:
@@ -88,9 +86,7 @@ def status_update(pod: Obj, old: Obj) -> Errors:
     spec = old.get("spec") or {}
     yield from annotation_changes(pod, old)
     for spot, condition in STATUS.each(status, "conditions"):
-        kind = condition.get("type") or ""
-        where = spot.child("Type")
-        yield from [invalid(where, kind, text) for text in names.qualified_name(kind)]
+        yield from label_key(condition.get("type") or "", spot.child("Type"))
     nominated = status.get("nominatedNodeName") or ""
     place = STATUS.child("nominatedNodeName")
     if nominated and nominated != (before.get("nominatedNodeName") or ""):
@@ -113,7 +109,7 @@ def status_update(pod: Obj, old: Obj) -> Errors:
 
 def _transitions(new: Sequence[Obj], known: Sequence[Obj], field: str, spec: Obj) -> Errors:
     """A finished container must stay finished, unless its policy restarts it."""
-    listed = {"containerStatuses": "containers", "initContainerStatuses": "initContainers"}.get(field, "")
+    listed = LISTS[field] if field != "ephemeralContainerStatuses" else ""
     by_name = {container.get("name"): container for container in spec.get(listed) or ()}
     if listed and any(
         rule.get("action") == "RestartAllContainers"

@@ -4,10 +4,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from apimachinery import Obj, names
-from apimachinery.fields import SPEC, Errors, Path, duplicate, forbidden, invalid, not_supported, required
+from apimachinery.fields import SPEC, Errors, Path, duplicate, forbidden, invalid, not_supported, once, one_of, required
 from kinds.core.service.writing import needs_health_port
 from kinds.parts.addresses import endpoint_address, load_balancer_status
-from kinds.parts.fields import repeats
 from kinds.parts.metadata import IMMUTABLE
 
 ANNOTATIONS = Path("metadata", "annotations")
@@ -75,13 +74,10 @@ def cluster_ips(spec: Obj, known: Sequence[str]) -> Errors:
         yield invalid(place, addresses, "first value must match `clusterIP`")
     elif addresses and not first:
         yield invalid(place, addresses, "must be empty when `clusterIP` is not specified")
-    again = repeats(families)
-    for index, family in enumerate(families):
-        where = SPEC.child("ipFamilies").index(index)
-        if family not in {"IPv4", "IPv6"}:
-            yield not_supported(where, family, ("IPv4", "IPv6"))
-        if index in again:
-            yield duplicate(where, family)
+    seen: set[str] = set()
+    for where, family in SPEC.each(spec, "ipFamilies"):
+        yield from one_of(where, family, ("IPv4", "IPv6"))
+        yield from once(where, family, seen)
     policy, known_policies = spec.get("ipFamilyPolicy"), ("PreferDualStack", "RequireDualStack", "SingleStack")
     if policy is not None and policy not in known_policies:
         yield not_supported(SPEC.child("ipFamilyPolicy"), policy, known_policies)
@@ -126,23 +122,15 @@ def _port_numbers(ports: Sequence[Obj], kind: str) -> Errors:
 def _source_ranges(service: Obj, old: Obj, kind: str) -> Errors:
     ranges = (service.get("spec") or {}).get("loadBalancerSourceRanges") or ()
     annotation = ((service.get("metadata") or {}).get("annotations") or {}).get(RANGES)
-    if ranges:
-        place = SPEC.child("LoadBalancerSourceRanges")
-        known = {one.strip() for one in (old.get("spec") or {}).get("loadBalancerSourceRanges") or ()}
-        if kind != "LoadBalancer":
-            yield forbidden(place, ONLY_LOAD_BALANCER)
-        for where, one in place.items(ranges):
-            text = one.strip()
-            if text not in known:
-                yield from [invalid(where, text, wrong) for wrong in names.cidr(text)]
-    elif annotation is not None:
-        place = ANNOTATIONS.key(RANGES)
-        if kind != "LoadBalancer":
-            yield forbidden(place, ONLY_LOAD_BALANCER)
-        before = ((old.get("metadata") or {}).get("annotations") or {}).get(RANGES)
-        if annotation.strip() and annotation != before:
-            for one in annotation.strip().split(","):
-                yield from [invalid(place, one.strip(), wrong) for wrong in names.cidr(one.strip())]
+    place = SPEC.child("LoadBalancerSourceRanges") if ranges else ANNOTATIONS.key(RANGES)
+    if (ranges or annotation is not None) and kind != "LoadBalancer":
+        yield forbidden(place, ONLY_LOAD_BALANCER)
+    known = {one.strip() for one in (old.get("spec") or {}).get("loadBalancerSourceRanges") or ()}
+    new = [(where, one) for where, one in place.items(ranges) if one.strip() not in known]
+    before = ((old.get("metadata") or {}).get("annotations") or {}).get(RANGES)
+    if not ranges and annotation and annotation.strip() and annotation != before:
+        new = [(place, one) for one in annotation.split(",")]
+    yield from [invalid(where, one.strip(), wrong) for where, one in new for wrong in names.cidr(one.strip())]
 
 
 def _changes(spec: Obj, before: Obj, field: str, single: str) -> Errors:

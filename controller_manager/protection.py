@@ -54,7 +54,7 @@ class ClaimProtectionController(Controller):
         leaving = self._claims.indexed("leaving", claim.metadata.namespace)
         free = {one.metadata.key: one for one in leaving if not self._is_held(one)}
         answer = await self._client.get_bytes(f"/api/v1/namespaces/{claim.metadata.namespace}/pods")
-        for pod in msgspec.json.decode(answer, type=Listed[Pod]).items:
+        for pod in msgspec.json.decode(answer, type=Listed[Pod]).items or []:
             held = [name for name in claims_of(pod) if name in free and _holds(pod, free[name])]
             self._used.update(filter(self._claims.get, held))
         self._served |= {name: one for name, one in free.items() if name != key and self._claims.get(name) is one}

@@ -21,7 +21,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, modified, tolerate
 from apimachinery.quantity import canonical
 from apimachinery.resources import ResourceInfo
-from controller_manager.views import Pod, ResourceQuota, Service
+from controller_manager.views import Listed, Pod, ResourceQuota, Service
 from kinds.core import quota
 from kinds.podspec.resources import Amounts, add, amounts
 from kubeclient import discovery
@@ -50,10 +50,6 @@ class _Count(msgspec.Struct):
     usages: Usages = {}
     #: What counted objects no longer use, and the status still includes.
     freed: Amounts = {}
-
-
-class _Items(msgspec.Struct):
-    items: list[msgspec.Raw] | None = None
 
 
 class ResourceQuotaController(Syncer):
@@ -201,7 +197,7 @@ class ResourceQuotaController(Syncer):
     async def _items(self, path: str) -> Sequence[msgspec.Raw]:
         """None if the apiserver does not serve the kind: --runtime-config may switch it off."""
         with tolerate(404):
-            return msgspec.json.decode(await self._client.get_bytes(path), type=_Items).items or ()
+            return msgspec.json.decode(await self._client.get_bytes(path), type=Listed[msgspec.Raw]).items or ()
         return ()
 
 

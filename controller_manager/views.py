@@ -32,7 +32,7 @@ class AnyObject(Struct, frozen=True, gc=False):
 class Listed(Struct, Generic[T], frozen=True):
     """The answer to a list."""
 
-    items: list[T] = []
+    items: list[T] | None = None
 
 
 class Limits(Struct, frozen=True):

@@ -276,7 +276,7 @@ class HorizontalPodAutoscalerController(Syncer):
         meta, settings = this.found.metadata, self._settings
         self._selectors.put(meta.key, selector)
         path, query = f"/api/v1/namespaces/{meta.namespace}/pods", {"labelSelector": text, "resourceVersion": "0"}
-        pods = msgspec.json.decode(await self._client.get_bytes(path, query), type=Listed[Pod]).items
+        pods = msgspec.json.decode(await self._client.get_bytes(path, query), type=Listed[Pod]).items or []
         rivals = sorted({key for pod in pods for key in self._selectors.matching(meta.namespace, pod.metadata.labels)})
         if len(rivals) > 1:
             problem = f"pods by selector {text} are controlled by multiple HPAs: [{' '.join(rivals)}]"

@@ -13,7 +13,7 @@ import msgspec
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
-from controller_manager.views import AnyObject, Namespace
+from controller_manager.views import AnyObject, Listed, Namespace
 from kubeclient import discovery
 from kubeclient.discovery import Resource
 from kubeclient.informer import METADATA_LIST, Informers
@@ -26,10 +26,6 @@ AT_ONCE = 8
 #: So long after a deletion, another apiserver may still let somebody create an object in the namespace.
 HEARD_SECONDS = 5.0
 STALE = "Discovery failed for some groups, {} failing: unable to retrieve the complete list of server APIs: {}"
-
-
-class _Contents(msgspec.Struct):
-    items: list[AnyObject] | None = None
 
 
 @dataclass(slots=True)
@@ -151,7 +147,7 @@ class NamespaceController(Syncer):
 
     async def _list(self, key: str, resource: Resource) -> list[Meta]:
         answer = await self._client.get_bytes(resource.path(key), accept=METADATA_LIST)
-        return [one.metadata for one in msgspec.json.decode(answer, type=_Contents).items or ()]
+        return [one.metadata for one in msgspec.json.decode(answer, type=Listed[AnyObject]).items or ()]
 
     async def _delete(self, key: str, resource: Resource, items: list[Meta]) -> None:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}

@@ -115,7 +115,7 @@ class ResourceMetricsApi:
         return found
 
     async def _list(self, path: str, selection: Mapping[str, str], kind: type[Listed[T]]) -> list[T]:
-        return msgspec.json.decode(await self._client.get_bytes(path, selection), type=kind).items
+        return msgspec.json.decode(await self._client.get_bytes(path, selection), type=kind).items or []
 
 
 def _target(path: str) -> tuple[str, str, str, str]:

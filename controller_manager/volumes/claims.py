@@ -59,9 +59,11 @@ class PersistentVolumeBinder(Controller):
 
     def _fitting(self, claim: volumes.Claim) -> Iterator[volumes.Volume]:
         """The free volumes that can serve it, the best first. Those that are too small are not looked at."""
-        free = self._free.get(claim.class_name, [])
-        for modes in range(free[-1][0] + 1 if free else 0):
-            for place in range(bisect_left(free, (modes, _wanted(claim))), bisect_left(free, (modes + 1,))):
+        free, end = self._free.get(claim.class_name, []), 0
+        while end < len(free):
+            modes = free[end][0]
+            end = bisect_left(free, (modes + 1,))
+            for place in range(bisect_left(free, (modes, _wanted(claim))), end):
                 if (volume := self._volumes.get(free[place][-1])) and volumes.can_serve(volume, claim):
                     yield volume
 

@@ -134,6 +134,17 @@ def test_a_claim_gets_the_smallest_volume_without_a_look_at_all_others() -> None
     assert cost(200) < cost(4) + 100
 
 
+def test_a_volume_that_repeats_an_access_mode_does_not_slow_down_claims() -> None:
+    def cost(count: int) -> int:
+        caches = Caches()
+        binder = PersistentVolumeBinder(caches.informers)
+        caches.put(VOLUMES, {"metadata": {"name": "v"}, "spec": {"accessModes": ["ReadWriteOnce"] * count}})
+        caches.put(CLAIMS, {"metadata": {"name": "a", "namespace": "x"}})
+        return lines_run(lambda: binder.reconcile("x/a", NOW))
+
+    assert cost(1000) < cost(1) + 100
+
+
 def test_load_balancers_share_one_pass_through_the_pool() -> None:
     def cost(count: int) -> int:
         world = Balanced(f"10.0.0.1-10.0.0.{count // 2}")

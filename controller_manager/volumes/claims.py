@@ -56,6 +56,8 @@ class PersistentVolumeBinder(Controller):
         if old is not None and old.spec.claimRef is None:
             free = self._free[old.class_name]
             del free[bisect_left(free, volumes.preference(old, fewest_modes=True))]
+            if not free:
+                del self._free[old.class_name]
 
     def _fitting(self, claim: volumes.Claim) -> Iterator[volumes.Volume]:
         """The free volumes that can serve it, the best first. Those that are too small are not looked at."""

@@ -145,6 +145,14 @@ def test_a_volume_that_repeats_an_access_mode_does_not_slow_down_claims() -> Non
     assert cost(1000) < cost(1) + 100
 
 
+def test_the_binder_forgets_a_class_with_its_last_free_volume() -> None:
+    caches = Caches()
+    binder = PersistentVolumeBinder(caches.informers)
+    for name in "abc":
+        caches.put(VOLUMES, {"metadata": {"name": "v"}, "spec": {"storageClassName": name}})
+    assert list(binder._free) == ["c"]
+
+
 def test_load_balancers_share_one_pass_through_the_pool() -> None:
     def cost(count: int) -> int:
         world = Balanced(f"10.0.0.1-10.0.0.{count // 2}")

@@ -199,4 +199,6 @@ empty_at_rest(_parse.cache_clear)
 
 def canonical(text: str | int | float) -> str:
     """The text in which a quantity is stored. Raises ValueError for an invalid one."""
-    return str(Quantity.parse(text))
+    if len(stored := str(Quantity.parse(text))) > _MAX_LENGTH:  # it may have grown, and then nobody could read it
+        raise ValueError(_WRONG_FORMAT)
+    return stored

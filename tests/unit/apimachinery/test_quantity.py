@@ -105,3 +105,9 @@ def test_arithmetic_and_order() -> None:
     assert str(Quantity.of(2048, BINARY_SI)) == "2Ki"
     assert str(-b * 2) == "-1Gi"
     assert not Quantity.parse("0m")
+
+
+def test_a_quantity_is_refused_if_its_stored_form_could_not_be_read() -> None:
+    assert Quantity.parse(canonical("9" * 508 + ".1"))
+    with pytest.raises(ValueError, match="quantities must match"):
+        canonical("9" * 509 + ".1")

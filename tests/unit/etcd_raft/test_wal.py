@@ -274,7 +274,7 @@ def test_a_file_closed_twice_closes_nobody_elses(tmp_path: os.PathLike[str]) -> 
         first.write_at(0, b"late")
     second.write_at(0, b"its own")
     second.close()
-    assert (tmp_path / "second").read_bytes() == b"its own"
+    assert Path(tmp_path, "second").read_bytes() == b"its own"
 
 
 def test_a_finished_snapshot_cannot_be_given_up(tmp_path: os.PathLike[str]) -> None:

@@ -20,22 +20,17 @@ from bench import beside, lean_http
 from bench.applications import MAPS, PODS
 from bench.plane import Plane, started
 
-#: Many have as much: 4 KB as they are stored.
-POD = {
-    "schedulerName": "nobody",
-    "containers": [
-        {
-            "name": "app",
-            "image": "registry.example/app:v1",
-            "ports": [{"containerPort": 8080, "name": "http"}],
-            "env": [{"name": f"SETTING_{n}", "value": "x" * 60} for n in range(24)],
-            "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "256Mi"}},
-            "readinessProbe": {"httpGet": {"path": "/healthz", "port": "http"}, "periodSeconds": 5},
-            "volumeMounts": [{"name": "settings", "mountPath": "/etc/app"}],
-        }
-    ],
-    "volumes": [{"name": "settings", "configMap": {"name": "app"}}],
+APP = {
+    "name": "app",
+    "image": "registry.example/app:v1",
+    "ports": [{"containerPort": 8080, "name": "http"}],
+    "env": [{"name": f"SETTING_{n}", "value": "x" * 60} for n in range(24)],
+    "resources": {"requests": {"cpu": "100m", "memory": "128Mi"}, "limits": {"memory": "256Mi"}},
+    "readinessProbe": {"httpGet": {"path": "/healthz", "port": "http"}, "periodSeconds": 5},
+    "volumeMounts": [{"name": "settings", "mountPath": "/etc/app"}],
 }
+#: Many have as much: 4 KB as they are stored.
+POD = {"schedulerName": "nobody", "containers": [APP], "volumes": [{"name": "settings", "configMap": {"name": "app"}}]}
 MAP, RELEASE = {"data": {"key": "x" * 200}}, {"data": {"release": b64encode(os.urandom(150_000)).decode()}}
 #: Connections, objects in a turn, their path, and the body for a name.
 Case = tuple[int, int, str, Callable[[str], Obj | bytes]]
@@ -45,13 +40,14 @@ def named(name: str, **more: object) -> Obj:
     return {"metadata": {"name": name}, **more}
 
 
-#: The apiserver checks equal specs only once (`apimachinery/alike.py`), and stores JSON: the later cases are harder.
+#: The apiserver checks equal parts only once (`apimachinery/alike.py`), and stores JSON: the later cases are harder.
 CASES: dict[str, Case] = {
     "ConfigMaps": (32, 1000, MAPS, lambda name: named(name, **MAP)),
     "equal pods": (16, 1000, PODS, lambda name: named(name, spec=POD)),
     "a lone ConfigMap": (1, 1000, MAPS, lambda name: named(name, **MAP)),
     "equal pods, protobuf": (16, 400, PODS, lambda name: protobuf.encode(named(name, kind="Pod", spec=POD))),
-    "pods that differ": (16, 400, PODS, lambda name: named(name, spec=POD | {"hostname": name})),
+    "equal containers": (16, 400, PODS, lambda name: named(name, spec=POD | {"hostname": name})),
+    "pods that differ": (16, 400, PODS, lambda name: named(name, spec=POD | {"containers": [APP | {"args": [name]}]})),
     "Secrets of 150 KB": (4, 50, MAPS.replace("configmaps", "secrets"), lambda name: named(name, **RELEASE)),
 }
 

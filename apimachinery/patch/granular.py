@@ -10,13 +10,15 @@ from dataclasses import dataclass
 from operator import eq
 from typing import Any
 
+import orjson
 from msgspec import Struct
 
-from apimachinery.alike import same
+from apimachinery.alike import content, same, trimmed
 from apimachinery.fields import quote
 from apimachinery.patch import fieldset
 from apimachinery.patch.fieldset import Node as Fields
 from apimachinery.patch.fieldset import Path
+from apimachinery.schema.build import LONGEST_REPEATED, RepeatedNode
 from apimachinery.schema.nodes import Field, ListNode, MapNode, ObjectNode
 from apimachinery.schema.nodes import SchemaNode as TypeNode
 
@@ -230,6 +232,9 @@ def _have_parts(shape: Callable[[Any, Field], bool], old: Any, new: Any, typed: 
 
 def _whole(value: Any, typed: Field) -> Fields:
     """The set of a value and all fields in it, for values that are added or removed as a whole."""
+    kept = typed.node.field_sets if type(typed.node) is RepeatedNode and not typed.atomic else None
+    if kept and (known := kept.get(text := content(value))):
+        return dict(orjson.loads(known))
     fields: Fields = {}
     if value and is_map(value, typed):
         for name, item in value.items():
@@ -242,6 +247,8 @@ def _whole(value: Any, typed: Field) -> Fields:
         _check_managers(value, typed)
     if fields:
         fields[fieldset.SELF] = {}
+    if kept and 0 < len(text) <= LONGEST_REPEATED:
+        kept.keep(text, trimmed(content(fields)))
     return fields
 
 

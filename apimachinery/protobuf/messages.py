@@ -10,7 +10,7 @@ import orjson
 from msgspec import Struct
 
 from apimachinery import quantity
-from apimachinery.alike import Remembered, content, trimmed
+from apimachinery.alike import content, trimmed
 from apimachinery.protobuf import wire
 from apimachinery.protobuf.wire import LENGTH, VARINT, WireError
 from apimachinery.schema import facts
@@ -41,8 +41,6 @@ _PACKABLE = (IntegerNode, BooleanNode)
 #: The wire types of the fields in the messages of `_special`.
 _PARTS = {TimeNode: {1: VARINT, 2: VARINT}, IntOrStringNode: {1: VARINT, 2: VARINT, 3: LENGTH}}
 PREFIX = b"k8s\0"
-#: Specs of pods as JSON, by their messages: see `RepeatedNode`.
-_repeated: Remembered[bytes] = Remembered()
 
 
 class _Slot(Struct, frozen=True):
@@ -145,11 +143,11 @@ def _value(node: SchemaNode, data: bytes, kind: int, at: int, to: int) -> Any:
     if kind == LENGTH and isinstance(node, ObjectNode):
         if type(node) is not RepeatedNode or to - at > LONGEST_REPEATED:
             return _object(node.name, node, data, at, to)
-        if (known := _repeated.get(data[at:to])) is not None:
+        if (known := node.messages.get(data[at:to])) is not None:
             return orjson.loads(known)
         made = _object(node.name, node, data, at, to)
         if 0 < len(text := content(made)) <= LONGEST_REPEATED:
-            _repeated.keep(data[at:to], trimmed(text))
+            node.messages.keep(data[at:to], trimmed(text))
         return made
     if kind == VARINT and isinstance(node, BooleanNode):
         return at != 0

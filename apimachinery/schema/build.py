@@ -21,6 +21,7 @@ _META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 _EXTENSIONS = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1."
 OBJECT_META = f"{_META}ObjectMeta"
 _POD_SPEC = "io.k8s.api.core.v1.PodSpec"
+_REPEATED = _POD_SPEC, "io.k8s.api.core.v1.Container"
 _STRING, _BOOLEAN, _NUMBER = nodes.StringNode(), nodes.BooleanNode(), nodes.NumberNode()
 _ANY, _BYTES = nodes.AnyNode(), nodes.BytesNode()
 _INTEGERS = {name: nodes.IntegerNode(name) for name in ("int32", "int64")}
@@ -79,7 +80,7 @@ class _Builder:
         self._raw = raw
         self.nodes: dict[str, nodes.SchemaNode] = dict(_SPECIAL)
         for name in raw:
-            self.nodes.setdefault(name, (RepeatedNode if name == _POD_SPEC else nodes.ObjectNode)(name))
+            self.nodes.setdefault(name, (RepeatedNode if name in _REPEATED else nodes.ObjectNode)(name))
         schema = self.nodes.get(f"{_EXTENSIONS}JSONSchemaProps")
         if schema is None:
             return
@@ -228,7 +229,8 @@ def object_meta() -> nodes.SchemaNode:
 
 
 class RepeatedNode(nodes.ObjectNode):
-    """Caches decoded values: every update of a pod's status contains its spec.
+    """Caches decoded values: every update of a pod's status contains its spec, and the pods of a StatefulSet, DaemonSet
+    or indexed Job have equal containers in different specs.
 
     The result depends only on the value's text. It is stored as text, too, and parsed for each caller, since callers
     change their copies; that takes a tenth of the time of checking every field again. Values with problems are not
@@ -238,6 +240,9 @@ class RepeatedNode(nodes.ObjectNode):
     def __init__(self, name: str) -> None:
         super().__init__(name)
         self._known: Remembered[bytes] = Remembered()
+        #: Also as JSON: values by their protobuf, and the sets of their fields by their text.
+        self.messages: Remembered[bytes] = Remembered()
+        self.field_sets: Remembered[bytes] = Remembered(64)
 
     def decode(self, value: Any, place: nodes.Place, findings: nodes.Findings) -> Any:
         text = b"" if findings.partial else content(value)

@@ -36,15 +36,16 @@ In their messages, `{a}` stands for the value of `a`.
 
 import json
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from functools import cache, cached_property
-from itertools import product
+from itertools import product, repeat
 from pathlib import Path as File
 from typing import Any, Final
 
 import orjson
 
 from apimachinery import Obj
+from apimachinery.alike import Remembered, content
 from apimachinery.fields import (
     OMITTED,
     Errors,
@@ -92,8 +93,11 @@ class _Nowhere(Path):
     def key(self, key: str) -> Path:
         return self
 
+    def items(self, listed: Any) -> Iterator[tuple[Path, Any]]:
+        return zip(repeat(self), listed.values() if isinstance(listed, dict) else listed or ())
 
-_NOWHERE = _Nowhere()
+
+NOWHERE = _Nowhere()
 
 
 class TypeRules:
@@ -102,15 +106,25 @@ class TypeRules:
     `parts` are functions for types by their short names, called after the rules that are data.
     """
 
-    def __init__(self, node: SchemaNode | str | None, parts: Parts | None = None) -> None:
-        """`node`: such as `core.v1.Container`, or the type itself."""
+    def __init__(self, node: SchemaNode | str | None, parts: Parts | None = None, *, repeats: bool = False) -> None:
+        """`node`: such as `core.v1.Container`, or the type itself. With `repeats`, valid values are remembered, so
+        `parts` must depend on nothing else.
+        """
         self._node = node
         self._parts = parts or {}
+        self._valid: Remembered[bool] | None = Remembered() if repeats else None
 
     def __call__(self, value: Any, path: Path, old: Any = NEW) -> list[FieldError]:
         """`old` is the stored value: what has not changed is not judged again."""
+        valid = self._valid if old is NEW else None
+        if self._check is None or (valid and valid.get(text := content(value))):
+            return []
         # Most values are valid: the places of errors are only worked out if there are any.
-        return self._check(value, old, path) if self._check and self._check(value, old, _NOWHERE) else []
+        if self._check(value, old, NOWHERE):
+            return self._check(value, old, path)
+        if valid and text:
+            valid.keep(text, True)
+        return []
 
     @cached_property
     def _check(self) -> Check | None:
@@ -155,11 +169,12 @@ def _struct(node: ObjectNode, parts: Parts, around: tuple[SchemaNode, ...]) -> C
     def judge(value: Obj, old: Any, path: Path) -> list[FieldError]:
         found: list[FieldError] = []
         for name, check, may_lack in checks:
-            if may_lack and name not in value:
+            if may_lack and (name not in value or value[name] is None):
                 continue
-            now, before = value.get(name), old if old is NEW else (old or {}).get(name)
-            if not (now is None and may_lack) and (old is NEW or not same(now, before)):
-                found += check(now, before, path if path is _NOWHERE else path.child(name))
+            if old is NEW:
+                found += check(value.get(name), NEW, path if path is NOWHERE else path.child(name))
+            elif not same(now := value.get(name), before := (old or {}).get(name)):
+                found += check(now, before, path.child(name))
         for rule in rules:
             found += rule(value, path)
         return found
@@ -209,7 +224,9 @@ def _below(node: SchemaNode, parts: Parts, around: tuple[SchemaNode, ...]) -> Ch
         return None
 
     def judge(value: Any, old: Any, path: Path) -> list[FieldError]:
-        known = [] if old is NEW or not old else list(old.values() if isinstance(old, dict) else old)
+        if old is NEW or not old:
+            return [error for place, one in path.items(value) for error in inner(one, NEW, place)]
+        known = list(old.values() if isinstance(old, dict) else old)
         return [
             error
             for index, (place, one) in enumerate(path.items(value))

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
+from operator import itemgetter
 
 from apimachinery import Obj, names
 from apimachinery.fields import TEMPLATE, Path, Warnings, quote, to_json
@@ -220,7 +221,8 @@ def _profiles(annotations: Obj, spec: Obj, containers: list[tuple[Obj, Path]], p
 def _variables(variables: Sequence[Obj], path: Path) -> Warnings:
     """A repeated name is only fine if its new value uses the old one."""
     seen: set[str] = set()
-    for index, one in enumerate(variables):
+    is_unique = len(set(map(itemgetter("name"), variables))) == len(variables)
+    for index, one in enumerate(() if is_unique else variables):
         name, value = one["name"], one.get("value") or ""
         reference = f"$({name})"
         if name in seen and (one.get("valueFrom") is not None or value == reference or reference not in value):

@@ -114,7 +114,8 @@ def _headers(action: Obj, path: Path) -> Errors:
 
 
 _PARTS = {**environment.PARTS, "HTTPGetAction": _headers, **security.PARTS}
-_container, _ephemeral = TypeRules("core.v1.Container", _PARTS), TypeRules("core.v1.EphemeralContainer", _PARTS)
+_container = TypeRules("core.v1.Container", _PARTS, repeats=True)
+_ephemeral = TypeRules("core.v1.EphemeralContainer", _PARTS)
 
 
 def _every(container: Obj, around: Surroundings, path: Path, fields: TypeRules = _container) -> Errors:

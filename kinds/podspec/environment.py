@@ -51,9 +51,9 @@ PROPAGATIONS = ("Bidirectional", "HostToContainer", "None")
 
 
 def _variable(variable: Obj, path: Path) -> Errors:
-    source, place = variable.get("valueFrom"), path.child("valueFrom")
-    if source is None:
+    if (source := variable.get("valueFrom")) is None:
         return []
+    place = path.child("valueFrom")
     kinds = ("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef")
     count = sum(source.get(kind) is not None for kind in kinds)
     if not count:

@@ -10,7 +10,7 @@ from apimachinery import Obj, names
 from apimachinery.alike import Remembered, content
 from apimachinery.fields import Errors, Path, forbidden, invalid, not_found, not_supported
 from kinds.parts import amounts
-from kinds.parts.field_rules import TypeRules
+from kinds.parts.field_rules import NOWHERE, TypeRules
 from kinds.parts.metadata import label_key, labels, valid_annotations
 from kinds.podspec import containers, placement, resources, security, windows
 from kinds.podspec.security import APP_ARMOR_PREFIX
@@ -82,8 +82,8 @@ def pod_spec(spec: Obj, path: Path, bearer: Bearer = TEMPLATE) -> Errors:
     key = b"%d%d" % (bearer.is_pod, bearer.is_mirror) + text
     if _valid.get(key):
         return []
-    if any(_pod_spec(orjson.loads(text), path, bearer)):
-        return _pod_spec(spec, path, bearer)  # errors must quote the original names
+    if any(_pod_spec(orjson.loads(text), NOWHERE, bearer)):
+        return _pod_spec(spec, path, bearer)  # errors must have their places, and quote the original names
     _valid.keep(key, True)
     return []
 
@@ -217,7 +217,7 @@ def _file_key_volumes(spec: Obj, path: Path) -> Errors:
     known = {volume.get("name"): volume for volume in spec.get("volumes") or ()}
     for container, place in each_container(spec, path):
         for index, variable in enumerate(container.get("env") or ()):
-            if (reference := (variable.get("valueFrom") or {}).get("fileKeyRef")) is None:
+            if "valueFrom" not in variable or (reference := (variable["valueFrom"] or {}).get("fileKeyRef")) is None:
                 continue
             name = reference.get("volumeName") or ""
             where = place.child("env").index(index).child("valueFrom", "fileKeyRef", "volumeName")

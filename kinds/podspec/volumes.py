@@ -46,7 +46,7 @@ def volumes(listed: Sequence[Obj], pod_name: str, path: Path) -> tuple[dict[str,
 
 def volume_source(volume: Obj, path: Path, pod_name: str) -> Errors:
     """A volume must have exactly one valid source."""
-    kinds = [kind for kind in SOURCES if volume.get(kind) is not None]
+    kinds = [kind for kind in filter(volume.__contains__, SOURCES) if volume[kind] is not None]
     yield from _volume({field: value for field, value in volume.items() if field not in kinds[1:]}, path)
     for kind in kinds[1:]:
         yield forbidden(path.child(MISSPELT.get(kind, kind)), "may not specify more than 1 volume type")
@@ -145,6 +145,7 @@ _volume = TypeRules(
         "NFSVolumeSource": nfs,
         "ProjectedVolumeSource": _projected,
     },
+    repeats=True,
 )
 #: Upstream's errors use other names for a few sources.
 MISSPELT = {"cephfs": "cephFS", "downwardAPI": "downwarAPI"}

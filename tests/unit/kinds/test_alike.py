@@ -7,7 +7,7 @@ from typing import Any
 import orjson
 import pytest
 
-from apimachinery import decode
+from apimachinery import decode, protobuf
 from apimachinery.alike import Remembered, content
 from apimachinery.fields import Path
 from apimachinery.patch import managed
@@ -15,6 +15,7 @@ from kinds import resources, writing
 from kinds.podspec import validation
 from kinds.podspec.validation import bearer_of, pod_spec
 from kinds.writing import advice
+from tests.steps import lines_run
 
 PODS = resources.require("v1", "pods")
 MAPS = resources.require("v1", "configmaps")
@@ -161,3 +162,40 @@ def test_each_writer_is_warned_of_a_spec_that_deserves_it() -> None:
 
 def warnings(name: str, annotations: dict[str, str]) -> list[str]:
     return advice(PODS, {"metadata": {"name": name, "annotations": annotations}, "spec": spec()})
+
+
+def test_a_known_container_costs_little_in_another_spec() -> None:
+    def cost(variables: int, hostname: str) -> int:
+        container = {"name": "c", "image": "i", "env": [{"name": f"V{n}", "value": "x"} for n in range(variables)]}
+
+        def create() -> None:
+            pod = decoded({"hostname": hostname, "containers": [container]}).obj
+            writing.apply_defaults(PODS, pod)
+            assert len(owned(PODS, pod)["f:spec"]["f:containers"]['k:{"name":"c"}']["f:env"]) == variables + 1
+            assert complaints(pod["spec"]) == advice(PODS, pod) == []
+
+        return lines_run(create)
+
+    for variables in 2, 102:
+        cost(variables, "web-0")
+    assert cost(102, "web-1") - cost(2, "web-1") < 100 * 10
+
+
+def test_a_known_container_is_still_judged_by_its_pod() -> None:
+    def made(*volumes: str, variable: str = "A") -> list[str]:
+        parts = {"volumeMounts": [{"name": "v", "mountPath": "/v"}], "env": [{"name": variable}]}
+        pod = spec(containers=[{"name": "c", "image": "i", **parts}], volumes=[{"name": name} for name in volumes])
+        return [text.partition(":")[0] for text in complaints(pod)]
+
+    for _ in range(2):
+        assert made("v") == []
+        assert made("w") == ["spec.containers[0].volumeMounts[0].name"]
+        assert made("v", "v") == ["spec.volumes[1].name"]
+        assert made("v", variable="=") == ["spec.containers[0].env[0].name"]
+
+
+def test_equal_bytes_of_protobuf_mean_different_things_in_spec_and_container() -> None:
+    """Both fields have the number 3."""
+    for sent in {"restartPolicy": "Never"}, {"containers": [{"command": ["Never"]}]}:
+        body = protobuf.encode({"apiVersion": "v1", "kind": "Pod", "spec": sent})
+        assert decode.decode(PODS, body, decode.PROTOBUF).obj["spec"] == decoded(sent).obj["spec"]

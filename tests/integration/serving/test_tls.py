@@ -135,6 +135,19 @@ def test_a_client_may_update_its_keys_twice_in_a_row(rig: Rig) -> None:
     assert not eventually(lambda: rig.taken)[0][1].is_closing()
 
 
+@pytest.mark.skipif(not shutil.which("openssl"), reason="Python cannot ask for new keys")
+def test_answers_to_key_updates_do_not_pile_up(rig: Rig, monkeypatch: Any) -> None:
+    command = ["openssl", "s_client", "-connect", f"127.0.0.1:{rig.server.port}"]
+    client: Any = rig.sockets.enter_context(Popen(command, bufsize=0, stdin=PIPE, stdout=DEVNULL, stderr=PIPE))
+    client.stdin.write(UPGRADE)
+    _, writer = eventually(lambda: rig.taken)[0]
+    monkeypatch.setattr("serving.tls.RECORD", 20)  # less than one answer
+    for _ in range(2):
+        client.stdin.write(b"K\n")
+        assert b"KEYUPDATE\n" in client.stderr
+    eventually(writer.is_closing)
+
+
 def test_a_writer_waits_for_the_client_which_gets_all_despite_close(rig: Rig) -> None:
     client, _, writer = rig.upgrade()
     with pytest.raises(TimeoutError):

@@ -212,8 +212,9 @@ class Exchange:
 
     async def refuse(self, error: StatusError) -> None:
         if error.code == 406:
+            if not self.representation.transform:  # with one, the media type was good and the resource has answered
+                self.warnings.clear()
             self.representation = PLAIN
-            self.warnings.clear()
         if self.representation is PLAIN:  # refused before a form was chosen
             self.representation = Representation(pretty=self.request_head.wants_pretty)
         extra: list[Header] = []

@@ -17,6 +17,8 @@ async def list_objects(core: Core, exchange: Exchange, info: ResourceInfo) -> No
 
 
 async def answer_page(core: Core, exchange: Exchange, info: ResourceInfo, page: Page) -> None:
+    if exchange.representation.transform == "PartialObjectMetadata":
+        raise errors.StatusError(406, "NotAcceptable", "this is a list: ask for PartialObjectMetadataList")
     renderer = core.renderer(exchange, info)
     if exchange.representation.media_type != PROTOBUF:
         await exchange.answer_parts(200, *renderer.list_parts(page))

@@ -28,7 +28,6 @@ BATCH_BYTES = 64 * 1024
 STORED_BATCH_BYTES = 256 * 1024
 #: Items as JSON with commas between them.
 RenderItems = Callable[[list[CacheEntry]], bytes]
-_META = {"v1": "meta.k8s.io/v1", "v1beta1": "meta.k8s.io/v1beta1"}
 
 
 class _Metadata(msgspec.Struct, gc=False):
@@ -46,6 +45,7 @@ class Renderer:
         self._shape = shape
         self._include = include_object or "Metadata"
         self._clock = clock
+        self._meta = f"meta.k8s.io/{shape.version}"
         # Clients who ask for this version get the bytes of the cache's entries.
         self._as_cached = is_cached_version(info) and info.strategy.shown is None
 
@@ -96,12 +96,11 @@ class Renderer:
             metadata["continue"] = page.token.text()
             if page.remaining is not None:
                 metadata["remainingItemCount"] = page.remaining
-        version = self._shape.version
         match self._shape.transform:
             case "Table":
                 return self._table_head(metadata, True), b"rows", lambda some: orjson.dumps(self._rows(some))[1:-1]
-            case "PartialObjectMetadata" | "PartialObjectMetadataList":
-                head = {"kind": "PartialObjectMetadataList", "apiVersion": _META[version], "metadata": metadata}
+            case "PartialObjectMetadataList":
+                head = {"kind": "PartialObjectMetadataList", "apiVersion": self._meta, "metadata": metadata}
                 item = encoding.untyped if self._shape.is_second_choice else bytes
                 return head, b"items", lambda entries: b",".join([item(self._partial_json(e)) for e in entries])
         if self._info.custom is not None:  # upstream has no Go type for these lists that would omit an empty field
@@ -145,20 +144,20 @@ class Renderer:
                 head = self._table_head({"resourceVersion": str(revision)}, first)
                 obj = {**head, "rows": self._rows([virtual(obj)])}
             case "PartialObjectMetadata" | "PartialObjectMetadataList":
-                obj["kind"], obj["apiVersion"] = "PartialObjectMetadata", _META[self._shape.version]
+                obj["kind"], obj["apiVersion"] = "PartialObjectMetadata", self._meta
             case _ if node := type_of(self._info.group, self._info.version, self._info.kind):
                 node.complete(obj)
         return self._frame("BOOKMARK", orjson.dumps(obj))
 
     def _table_head(self, metadata: Obj, columns: bool) -> Obj:
-        head = {"kind": "Table", "apiVersion": _META[self._shape.version], "metadata": metadata}
+        head = {"kind": "Table", "apiVersion": self._meta, "metadata": metadata}
         return {**head, "columnDefinitions": table.columns(self._info) if columns else None}
 
     def _partial(self, obj: Obj) -> Obj:
         metadata, change = obj.get("metadata", {}), self._info.strategy.partial_metadata
         return {
             "kind": "PartialObjectMetadata",
-            "apiVersion": _META[self._shape.version],
+            "apiVersion": self._meta,
             "metadata": metadata if change is None else change(metadata),
         }
 
@@ -166,7 +165,7 @@ class Renderer:
         """Like `_partial`, but as JSON. The rest of the object is skipped and not decoded."""
         if self._info.strategy.partial_metadata is not None:
             return orjson.dumps(self._partial(entry.peek()))
-        api_version, metadata = _META[self._shape.version].encode(), _metadata(entry.data).metadata
+        api_version, metadata = self._meta.encode(), _metadata(entry.data).metadata
         return b'{"kind":"PartialObjectMetadata","apiVersion":"%b","metadata":%b}' % (api_version, metadata)
 
     def _rows(self, entries: Sequence[CacheEntry]) -> list[Obj]:

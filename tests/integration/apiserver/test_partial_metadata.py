@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import httpx
+import pytest
 
 from apimachinery import Obj
 from apimachinery.protobuf import MEDIA_TYPE, open_envelope, wire
@@ -78,3 +79,12 @@ def test_custom_kinds_have_metadata_as_well(api: httpx.Client, namespace: str) -
     assert api.get(path, headers={"accept": MEDIA_TYPE}).status_code == 406
     query = {"watch": "1", "timeoutSeconds": "1"}
     assert b"ADDED" in api.get(path, params=query, headers=accept("PartialObjectMetadata")).content
+
+
+@pytest.mark.parametrize("media", [MEDIA_TYPE, "application/json"])
+@pytest.mark.parametrize("method", ["GET", "DELETE"])
+def test_a_list_is_not_given_as_one_object(api: httpx.Client, namespace: str, media: str, method: str) -> None:
+    headers = {"accept": f"{media};as=PartialObjectMetadata;g=meta.k8s.io;v=v1"}
+    answer = api.request(method, f"/api/v1/namespaces/{namespace}/endpoints", headers=headers)
+    assert answer.status_code == 406
+    assert "deprecated" in answer.headers["warning"]

@@ -16,7 +16,7 @@ from msgspec import Struct
 from apimachinery import Obj, errors, timestamps
 from apimachinery.errors import StatusError
 from apimachinery.fields import FieldError
-from apimachinery.patch.managed import is_sound, keep_times
+from apimachinery.patch.managed import bare, is_sound, keep_times
 from apimachinery.resources import ResourceInfo
 from apiserver.aside import ASIDE_BYTES, aside
 from apiserver.ports import LOOPBACK, Admission, AdmissionRequest, Operation, User
@@ -30,6 +30,7 @@ from component_base.clock import Clock
 from component_base.rng import Rng, suffix, uuid4
 from component_base.rpc import RpcError
 from kinds import validation, writing
+from kinds.parts.fields import take
 from kubeclient.etcd3 import KeyValue
 from serving.cohorts import AT_ONCE, Turn
 
@@ -325,6 +326,12 @@ class Writer:
             if write.admit:
                 await self.admission.validate(request)
             new = _finished(info, new, request)
+            if asked.strategy.conversions and asked.api_version != info.storage_api_version:
+                is_apply = write.patched and write.manage is None
+                if subresource == "status" or (is_apply and bare(new) == bare(old)):
+                    # The way through another version must not change the spec, such as an autoscaler's metrics.
+                    new = info.convert(new, info.storage_api_version)
+                    take(new, entry.copy(), "spec")
             written = await self._replace(info, entry, new, write)
             done = written is not None and not written.removed and not write.dry_run
             return written

@@ -72,9 +72,8 @@ def to_v1(obj: Obj) -> Obj:
             {name: one[name] for name in _CONDITION if one.get(name) is not None} for one in status["conditions"]
         ]
     old_spec = {name: value for name, value in spec.items() if name not in ("metrics", "behavior")}
-    for one in metrics:
-        if _is_cpu_target(one):
-            old_spec["targetCPUUtilizationPercentage"] = one["resource"]["target"]["averageUtilization"]
+    if first := next(filter(_is_cpu_target, metrics), None):
+        old_spec["targetCPUUtilizationPercentage"] = first["resource"]["target"]["averageUtilization"]
     old_status = {"currentReplicas": 0, "desiredReplicas": 0}  # v1 always has both, v2 only the second
     old_status |= {name: value for name, value in status.items() if name not in ("currentMetrics", "conditions")}
     for one in current:

@@ -1,0 +1,34 @@
+"""Version 1 cannot say where the CPU target stands among an autoscaler's metrics, nor that there are two."""
+
+import httpx
+import pytest
+
+from apimachinery import Obj
+from kinds.autoscaling.horizontal_pod_autoscaler.conversion import cpu_metric
+from kubeclient.rest import APPLY, MERGE
+
+MEMORY = {"type": "Resource", "resource": {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1Gi"}}}
+METRICS = [cpu_metric(60), cpu_metric(70), MEMORY]
+
+
+@pytest.mark.parametrize(
+    ("part", "media", "change", "metrics"),
+    [
+        ("/status", MERGE, {"status": {"desiredReplicas": 2}}, METRICS),
+        ("", APPLY, {"spec": {"maxReplicas": 3}}, METRICS),
+        ("", MERGE, {"spec": {"maxReplicas": 4}}, [MEMORY, cpu_metric(60)]),
+        ("", APPLY, {"spec": {"targetCPUUtilizationPercentage": 50}}, [MEMORY, cpu_metric(50)]),
+    ],
+)
+def test_metrics_outlive_a_status_and_an_apply_that_changes_nothing(
+    api: httpx.Client, namespace: str, part: str, media: str, change: Obj, metrics: list[Obj]
+) -> None:
+    old, new = (f"/apis/autoscaling/{one}/namespaces/{namespace}/horizontalpodautoscalers" for one in ("v1", "v2"))
+    target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
+    spec = {"scaleTargetRef": target, "maxReplicas": 3, "metrics": METRICS}
+    assert api.post(new, json={"metadata": {"name": "h"}, "spec": spec}).status_code == 201
+    body = {"apiVersion": "autoscaling/v1", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "h"}, **change}
+    query = {"fieldManager": "old"} | ({"force": "true"} if media == APPLY else {})
+    answer = api.patch(f"{old}/h{part}", json=body, params=query, headers={"content-type": media}).json()
+    assert all(fields.items() <= answer[name].items() for name, fields in change.items())
+    assert api.get(f"{new}/h").json()["spec"]["metrics"] == metrics

@@ -54,14 +54,18 @@ class Findings(Struct):
     partial: bool = False
 
 
-def render(place: Place) -> str:
-    """`spec.containers[0].name`."""
-    steps: list[str | int] = []
+def steps_to(place: Place) -> list[str | int]:
+    steps = []
     while place is not None:
         place, step = place
         steps.append(step)
+    return steps[::-1]
+
+
+def render(place: Place) -> str:
+    """`spec.containers[0].name`."""
     text = ""
-    for step in reversed(steps):
+    for step in steps_to(place):
         if isinstance(step, int):
             text += f"[{step}]"
         else:
@@ -386,13 +390,7 @@ class ObjectNode(SchemaNode):
                 obj[known.name] = None if known.null else known.node.unset()
 
     def complaint(self, wrong: Mismatch, place: Place, name: str) -> str:
-        names: list[str] = []
-        here: Place = (place, name)
-        while here is not None:
-            here, step = here
-            if isinstance(step, str) and not isinstance(step, MapKey):
-                names.append(step)
-        path = ".".join(reversed(names))
+        path = ".".join(one for one in steps_to((place, name)) if isinstance(one, str) and not isinstance(one, MapKey))
         word = json_word(wrong.value)
         if word == "number" and wrong.go_type in ("int32", "int64", "uint8"):
             word = f"number {wrong.value}"

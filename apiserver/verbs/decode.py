@@ -28,7 +28,10 @@ async def read_object(exchange: Exchange, info: ResourceInfo) -> Obj:
 def accept(exchange: Exchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
     """The object. Reports complaints about its fields as warnings or raises, depending on `mode`."""
     if decoded.unknown or decoded.duplicates:
-        complain(exchange, info, decoded.findings, mode)
+        if mode == "Strict":
+            raise _strict_refusal(info, decoded.findings)
+        if mode == "Warn":
+            exchange.warnings.extend(decoded.findings)
     exchange.emptied = decoded.emptied
     obj = decoded.obj
     if not isinstance(obj.get("metadata"), dict):
@@ -36,17 +39,11 @@ def accept(exchange: Exchange, info: ResourceInfo, decoded: decode.Decoded, mode
     return obj
 
 
-def complain(exchange: Exchange, info: ResourceInfo, complaints: list[str], mode: str) -> None:
-    """Adds a warning, raises, or does nothing, depending on `mode`."""
-    if not complaints or mode == "Ignore":
-        return
-    if mode == "Warn":
-        exchange.warnings.extend(complaints)
-        return
+def _strict_refusal(info: ResourceInfo, complaints: list[str]) -> errors.StatusError:
     lines = [one for one in complaints if one.startswith("line ")]  # YAML's parser reports its duplicates in one text
     joined = [*([repeated(lines)] if lines else []), *(one for one in complaints if not one.startswith("line "))]
     said = f"strict decoding error: {', '.join(joined)}"
-    raise errors.bad_request(f'{info.kind} in version "{info.version}" cannot be handled as a {info.kind}: {said}')
+    return errors.bad_request(f'{info.kind} in version "{info.version}" cannot be handled as a {info.kind}: {said}')
 
 
 def repeated(lines: list[str]) -> str:
@@ -60,17 +57,13 @@ def as_resource(catalog: Catalog, api_version: str, kind: str) -> ResourceInfo:
     return found or ResourceInfo(group, version, kind, plural=kind.lower() + "s")
 
 
-def settle_names(exchange: Exchange, info: ResourceInfo, obj: Obj, name: str = "", named: bool = False) -> None:
-    """Copies the URL's namespace and name to the object. Raises StatusError 400 if it has others, or no name."""
+def settle_names(exchange: Exchange, info: ResourceInfo, obj: Obj, name: str = "") -> None:
+    """Copies the URL's namespace to the object. Raises StatusError 400 if it has another, or not the given name."""
     metadata = obj["metadata"]
     settle_namespace(metadata, exchange.target.namespace if info.namespaced else "")
-    if named:
+    if name and (said := metadata.get("name")) != name:
         require_name(obj, name)
-    if name:
-        said = metadata.get("name") or ""
-        if said and said != name:
-            raise errors.bad_request(f"the name of the object ({said}) does not match the name on the URL ({name})")
-        metadata["name"] = name
+        raise errors.bad_request(f"the name of the object ({said}) does not match the name on the URL ({name})")
 
 
 def require_name(obj: Obj, name: str) -> None:

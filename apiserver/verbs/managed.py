@@ -7,7 +7,7 @@ from apimachinery import Obj, errors, fields, timestamps
 from apimachinery.decode import decode_metadata
 from apimachinery.patch import apply, granular, managed, result
 from apimachinery.resources import ResourceInfo
-from apimachinery.schema.nodes import Findings, Place
+from apimachinery.schema.nodes import Findings, steps_to
 from apiserver.registry import versions
 from apiserver.request import body
 from apiserver.request.exchange import Exchange
@@ -27,7 +27,7 @@ def recorder(exchange: Exchange, clock: Clock) -> Record:
     def record(info: ResourceInfo, new: Obj, old: Obj | None, subresource: str) -> None:
         restored = []
         for place, value in exchange.emptied:
-            steps = _steps(place)
+            steps = steps_to(place)
             holder, field = _holder(new, steps), str(steps[-1])
             # The client owns an empty field, too, although the object lacks it. Within an item of a list that has one
             # owner, an empty part makes another item.
@@ -42,14 +42,6 @@ def recorder(exchange: Exchange, clock: Clock) -> Record:
                 del holder[field]
 
     return record
-
-
-def _steps(place: Place) -> list[str | int]:
-    steps = []
-    while place is not None:
-        place, step = place
-        steps.append(step)
-    return steps[::-1]
 
 
 def _holder(obj: Obj, steps: list[str | int]) -> Obj:
@@ -89,8 +81,7 @@ async def applier(
             raise errors.bad_request(f"error strict decoding YAML: error converting YAML to JSON: {said}")
         exchange.warnings.extend(duplicates if mode == "Warn" else ())
         sent = config.get("metadata") or {}
-        if live is None and sent.get("uid"):
-            uid = sent["uid"]
+        if live is None and (uid := sent.get("uid")):
             cause = f"uid mismatch: the provided object specified uid {uid}, and no existing object was found"
             raise errors.conflict(info.plural, info.group, exchange.target.name, cause)
         if "resourceVersion" in sent:  # an empty one asks for an update of any version, which not every kind allows

@@ -16,7 +16,6 @@ from apiserver.request import body
 from apiserver.request.exchange import Exchange
 from apiserver.verbs import decode, managed
 from apiserver.verbs.core import Core, field_validation, may, write_of
-from apiserver.verbs.decode import require_name
 
 Merge = Callable[[Obj], Any]
 JSON_PATCH, MERGE = "application/json-patch+json", "application/merge-patch+json"
@@ -50,7 +49,7 @@ async def patch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         async def change(old: Obj) -> Obj:
             del exchange.warnings[mark:]  # warnings of an earlier attempt
             obj = patched(exchange, info, merge, old, mode)
-            decode.settle_names(exchange, info, obj, target.name, named=True)
+            decode.settle_names(exchange, info, obj, target.name)
             if target.subresource in ("", "status"):
                 decode.require_version(info, obj)
             return obj
@@ -134,7 +133,7 @@ def check(info: ResourceInfo, made: Obj, name: str, warnings: list[str], mode: s
         if mode == "Strict":
             raise result.refused(made, f"strict decoding error: {', '.join(unknown)}")
         warnings += unknown if mode == "Warn" else []
-        require_name({"metadata": {}}, name)
+        decode.require_name({"metadata": {}}, name)
     if (api_version, kind or info.kind) != (info.api_version, info.kind):
         raise result.refused(made, f"no kind {quote(kind)} is registered for version {quote(api_version)}")
     made["kind"] = info.kind

@@ -28,6 +28,8 @@ _META = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
 async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     exchange.choose()
+    # Scale as if it were a resource of its own, in a namespace or not as the scaled one.
+    kind = dataclasses.replace(decode.as_resource(core.catalog, "autoscaling/v1", "Scale"), namespaced=info.namespaced)
     match exchange.target.verb:
         case "get":
             obj = (await read(core, exchange, info)).shared()
@@ -36,14 +38,13 @@ async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
                 raise errors.internal(f"the spec replicas field {quote(paths.spec)} does not exist")
             scale = scale_of(info, obj)
             if exchange.representation.transform:
-                kind = decode.as_resource(core.catalog, "autoscaling/v1", "Scale")
                 await exchange.answer_json(200, core.renderer(exchange, kind).object(virtual(scale)))
             else:
                 await exchange.answer_object(200, scale)
         case "update":
-            kind, write = _kind(core, info), write_of(exchange)
+            write = write_of(exchange)
             wanted = await decode.read_object(exchange, kind)
-            decode.settle_names(exchange, kind, wanted, exchange.target.name, named=True)
+            decode.settle_names(exchange, kind, wanted, exchange.target.name)
 
             def replaced(live: Obj) -> Obj:
                 check_preconditions(info, live["metadata"], wanted["metadata"].get("uid") or None)
@@ -51,7 +52,7 @@ async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 
             await _write(core, exchange, info, kind, write, replaced)
         case "patch":
-            media, kind = body.media_type(exchange, ""), _kind(core, info)
+            media = body.media_type(exchange, "")
             if media not in _PATCHES:
                 raise errors.no_such_patch() if info.custom is None else errors.unsupported_media_type(_PATCHES)
             write, mode = write_of(exchange), field_validation(exchange)
@@ -63,15 +64,10 @@ async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 
             def patched(live: Obj) -> Obj:
                 scale = patch.patched(exchange, kind, merge, live, mode)
-                decode.settle_names(exchange, kind, scale, exchange.target.name, named=True)
+                decode.settle_names(exchange, kind, scale, exchange.target.name)
                 return scale
 
             await _write(core, exchange, info, kind, write, patched)
-
-
-def _kind(core: Core, info: ResourceInfo) -> ResourceInfo:
-    """Scale as if it were a resource of its own, in a namespace or not as the scaled one."""
-    return dataclasses.replace(decode.as_resource(core.catalog, "autoscaling/v1", "Scale"), namespaced=info.namespaced)
 
 
 async def _write(

@@ -18,7 +18,7 @@ async def update(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     write = write_of(exchange)
     await write.turn
     body = await decode.read_object(exchange, info)
-    decode.settle_names(exchange, info, body, target.name, named=True)
+    decode.settle_names(exchange, info, body, target.name)
     unused, text = [body], orjson.dumps(body)
 
     async def change(old: Obj) -> Obj:

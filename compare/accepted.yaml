@@ -456,10 +456,17 @@
   where:
   - fields: [status]
     upstream: '0 no answer: RemoteDisconnected'
-- reason: who asks for bare metadata of a list gets it for one object, too
+- reason: an apply that creates an object drops what only a deletion sets, as any create does
   where:
-  - fields: [status]
-    upstream: 406 you requested PartialObjectMetadata, but the requested object is a list
+  - fields: [body.metadata.deletionGracePeriodSeconds]
+    ours: <absent>
+    sent: 'apply-patch.*"deletionGracePeriodSeconds"'
+    parts: true
+- reason: of several values that cannot be decoded, the first is told; upstream tells a bad amount before a wrong type
+  where:
+  - fields: [body.message, 'body.details.causes[].message']
+    ours: 'json: cannot unmarshal '
+    theirs: quantities must match the regular expression
 - reason: a 500 means that the server has failed, and here the client has
   where:
   - fields: [status]
@@ -470,6 +477,8 @@
     upstream: '500 failed to create typed patch object '
   - fields: [status]
     upstream: '500 failed to convert new object '
+  - fields: [status]
+    upstream: '500 failed to convert new object: '
   - fields: [status]
     upstream: '500 strconv.ParseUint: parsing '
   - fields: [status]
@@ -620,6 +629,12 @@
   - fields: ['body.details.causes[].message']
     theirs: must start with slash
   - fields: ['body.details.causes[].message']
+    ours: must have UpperCamelCase segments
+    theirs: invalid feature name
+  - fields: [body.message]
+    ours: 'this is a list: '
+    theirs: you requested PartialObjectMetadata,
+  - fields: ['body.details.causes[].message']
     theirs: "only divisor's values"
   - fields: ['headers.warning[]']
     theirs: hostIP set without hostPort
@@ -716,6 +731,9 @@
   - fields: [status]
     upstream: '404 '
     ours: '422 Binding '
+  - fields: [status]  # a binding is checked before its pod's name is used
+    upstream: '400 Name parameter '
+    ours: '422 Binding '
 - reason: 'an eviction that a broken budget refuses names its cause since 1.37 (138003)'
   where:
   - fields: [body.details.causes]
@@ -811,6 +829,9 @@
   where:
   - fields: [status]
     upstream: '201'
+    ours: 'image.reference: Required value'
+  - fields: [status]
+    upstream: '200'
     ours: 'image.reference: Required value'
 - reason: 'claims say since when no pod uses them since 1.37 (139620)'
   where:

@@ -136,8 +136,8 @@ class Kind:
     # -- What clients read
 
     selectable: Selectable = BY_NAME
-    #: The part of an object whose changes a watch with `NO_HEARTBEATS` gets; None: all of it.
-    without_heartbeats: Callable[[Obj], object] | None = None
+    #: The part of an object that readers with `NO_HEARTBEATS` get, without its resourceVersion; None: all of it.
+    without_heartbeats: Callable[[Obj], Obj] | None = None
     #: (text, change): an object whose JSON contains the text is read as `change` returns it.
     shown: tuple[bytes, Callable[[Obj], Obj]] | None = None
     #: The metadata as answers without a spec have it.

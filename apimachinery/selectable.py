@@ -9,9 +9,11 @@ from typing import Any
 
 from msgspec import Struct
 
-#: With this query, a watch of Nodes gets only changes of labels, spec and addresses. Every node watches all others, so
-#: their reports would cost the square of their number. Other servers ignore it.
+#: With this query, lists and watches of Nodes have only what proxies and DNS servers need, and only changes of that.
+#: Every node watches all others, so their reports would cost the square of their number. Other servers ignore it.
 NO_HEARTBEATS = {"skiff.dev/heartbeats": "false"}
+#: The only label and the only taint that they have then.
+ZONE, LEAVING = "topology.kubernetes.io/zone", "ToBeDeletedByClusterAutoscaler"
 
 
 class Metadata(Struct, gc=False):

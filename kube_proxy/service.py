@@ -12,7 +12,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from apimachinery import timestamps
-from apimachinery.selectable import NO_HEARTBEATS
+from apimachinery.selectable import LEAVING, NO_HEARTBEATS, ZONE
 from component_base.clock import Clock
 from component_base.tallies import Counter, Durations, Gauge
 from component_base.tasks import wait_at_most
@@ -31,8 +31,6 @@ from kubeclient.informer import Informers
 
 log = logging.getLogger(__name__)
 
-ZONE = "topology.kubernetes.io/zone"
-LEAVING = "ToBeDeletedByClusterAutoscaler"
 RETRY_SECONDS = 5.0
 LOOK_SECONDS = 30.0  # upstream's sync period
 LATE_SECONDS = 2 * LOOK_SECONDS

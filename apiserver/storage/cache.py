@@ -6,6 +6,7 @@ Everything here runs on the event loop's thread and never waits: the feed applie
 import logging
 from collections import deque
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Sequence
+from itertools import takewhile
 from operator import attrgetter
 from typing import Any
 
@@ -37,6 +38,7 @@ PACK_ABOVE, PACKED_TOGETHER, PACKED_BYTES = 20_000, 32, 30_000
 #: Why an object cannot be read whose version its definition no longer has; only that kind's users have to know.
 LOST = "request to convert CR from an invalid group/version: "
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
+Shown = Callable[[Obj], Obj]
 
 
 class CacheEntry(Struct, gc=False, eq=False):
@@ -54,6 +56,7 @@ class CacheEntry(Struct, gc=False, eq=False):
     #: The stored bytes differ from these (an older version, say) until the next write.
     stale: bool = False
     _object: Obj | None = None
+    _part: bytes = b""
 
     @property
     def data(self) -> bytes:
@@ -103,6 +106,11 @@ class CacheEntry(Struct, gc=False, eq=False):
     def copy(self) -> Obj:
         return encoding.decode(self.data)
 
+    def part(self, shown: Shown) -> bytes:
+        """Like `data`, but only what is `shown`, which must always be the same. It is kept: all nodes ask for it."""
+        self._part = self._part or encoding.with_revision(encoding.for_storage(shown(self.peek())), self.revision)
+        return self._part
+
     def at(self, revision: int) -> "CacheEntry":
         """The same state with the revision at which it was deleted, or has left a view."""
         return CacheEntry(self.key, encoding.replace_revision(self.data, revision), revision, self.summary)
@@ -140,8 +148,8 @@ class Change(Struct, gc=False, eq=False):
 #: Key, value, mod revision, lease.
 Item = tuple[str, bytes, int, int]
 Listener = Callable[[Change], None]
-#: ("label" or "field", its name, its value): an exact value that a selector demands.
-Hint = tuple[str, str, str]
+#: ("label" or "field", its name, values, …): a selector demands one of these different values. A field has only one.
+Hint = tuple[str, ...]
 #: A resource with so many indexes gets none for a further label; selectors on it are checked against every entry.
 #: Fields always get one: a kind has few of them, and every kubelet asks by one.
 MAXIMUM_LOOKUPS = 16
@@ -465,21 +473,23 @@ class ResourceCache:
         return found
 
     def hinted(self, namespace: str, after: str, hint: Hint) -> Iterator[CacheEntry]:
-        """Like `within`, but only entries with the hint's value."""
-        kind, name, value = hint
+        """Like `within`, but only entries with one of the hint's values."""
+        kind, name, values = hint[0], hint[1], set(hint[2:])
         if kind == "field" and name == "metadata.name":
             if not namespace and "/" in next(iter(self.entries), "/"):
                 # Hardly anybody asks so, and an index of names would be as large as the list.
-                return (one for one in self.within("", after) if one.name == value)
-            one = self.get(namespace, value)
+                return (one for one in self.within("", after) if one.name in values)
+            one = self.get(namespace, hint[2])
             return iter([one] if one is not None and one.key > after else [])
         self.check_readable()
         if kind == "label" and (kind, name) not in self._lookups and len(self._lookups) >= MAXIMUM_LOOKUPS:
             return self.within(namespace, after)
-        prefix, keys = f"{namespace}/" if namespace else "", self.lookup(kind, name).keys(value)
-        if 4 * len(keys) > self.count(namespace, after):  # such as `app=web` in each of many namespaces
-            return (one for one in self.within(namespace, after) if one.key in keys)
-        return map(self.entries.__getitem__, sorted([key for key in keys if key.startswith(prefix) and key > after]))
+        prefix, found = f"{namespace}/" if namespace else "", list(map(self.lookup(kind, name).keys, values))
+        if 4 * sum(map(len, found)) > self.count(namespace, after):  # such as `app=web` in each of many namespaces
+            entries = self.within(namespace, after)  # some kinds decode their fields at each look
+            return (e for e in entries if (e.key in found[0] if kind == "field" else e.labels.get(name) in values))
+        keys = [key for some in found for key in some if key.startswith(prefix) and key > after]
+        return map(self.entries.__getitem__, sorted(keys))
 
     def lookup(self, kind: str, name: str) -> Lookup:
         """The index of a label or a field; the first call makes it."""
@@ -491,10 +501,4 @@ class ResourceCache:
         """Changes after `revision`, oldest first; None if some of them were dropped."""
         if revision < self.floor:
             return None
-        found: list[Change] = []
-        for change in reversed(self.changes):
-            if change.revision <= revision:
-                break
-            found.append(change)
-        found.reverse()
-        return found
+        return list(takewhile(lambda change: change.revision > revision, reversed(self.changes)))[::-1]

@@ -72,7 +72,7 @@ class ListQuery:
     match: str = ""
     #: None matches everything.
     matches: Callable[[CacheEntry], bool] | None = None
-    #: An exact value that `matches` demands, so that an index can find the candidates.
+    #: The values of which `matches` demands one, so that an index can find the candidates.
     hint: Hint | None = None
     #: Whether a name identifies a single object. In a list of all namespaces it does not.
     is_of_one: bool = False

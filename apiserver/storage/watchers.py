@@ -9,8 +9,7 @@ from collections.abc import Callable, Hashable, Iterable, Sized
 from itertools import chain
 from typing import Protocol
 
-from apimachinery import Obj
-from apiserver.storage.cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, Hint, ResourceCache
+from apiserver.storage.cache import ADDED, DELETED, MODIFIED, CacheEntry, Change, Hint, ResourceCache, Shown
 
 log = logging.getLogger(__name__)
 
@@ -20,7 +19,6 @@ MAXIMUM_BACKLOG_BYTES = 64 * 1024 * 1024
 
 Render = Callable[[str, CacheEntry, bool], bytes]
 Matches = Callable[[CacheEntry], bool]
-Shown = Callable[[Obj], object]
 
 
 class Sink(Protocol):
@@ -183,15 +181,15 @@ class WatchGroup:
 
 
 class WatchHub:
-    """The groups of one resource. Those with a hint get only changes of objects that have or had its value."""
+    """The groups of one resource. Those with a hint get only changes of objects that have or had its values."""
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
-        self._groups: dict[Hashable, tuple[WatchGroup, Hint | None, str]] = {}
+        self._groups: dict[Hashable, tuple[WatchGroup, Hint, str]] = {}
         #: Groups without a hint.
         self._open: set[WatchGroup] = set()
         #: By the label or field of the hint, then by its value and the view's namespace: many have the same names.
-        self._hinted: dict[tuple[str, str], dict[tuple[str | None, str], set[WatchGroup]]] = {}
+        self._hinted: dict[tuple[str, ...], dict[tuple[str | None, str], set[WatchGroup]]] = {}
         self._stop: Callable[[], None] | None = None
         cache.resets.append(self.close)
 
@@ -201,13 +199,15 @@ class WatchHub:
         """The caller must not await anything between reading the cache (`since`, `within`) and this call, or it loses
         changes.
 
-        `hint` is a value that every entry of the view has, and `only` their namespace ("": any).
+        `hint` has the values of all entries of the view, and `only` their namespace ("": any).
         """
         if view not in self._groups:
-            hint = hint or (("field", "metadata.namespace", only) if only else None)
-            places = self._hinted.setdefault(hint[:2], {}).setdefault((hint[2], only), set()) if hint else self._open
-            places.add(group := make())
-            self._groups[view] = group, hint, only
+            hint = hint or (("field", "metadata.namespace", only) if only else ())
+            self._groups[view] = (group := make()), hint, only
+            if not hint:
+                self._open.add(group)
+            for value in hint[2:]:
+                self._hinted.setdefault(hint[:2], {}).setdefault((value, only), set()).add(group)
         if self._stop is None:
             self._stop = self._cache.listen(self._hear)
         group = self._groups[view][0]
@@ -223,9 +223,9 @@ class WatchHub:
             value = entry.hinted(kind, name)
             before = value if previous is None else previous.hinted(kind, name)
             namespace = entry.summary.namespace
-            for place in {(value, ""), (value, namespace), (before, ""), (before, namespace)}:
-                for group in groups.get(place, ()):
-                    group.hear(change)
+            places = (value, ""), (value, namespace), (before, ""), (before, namespace)
+            for group in {group for place in places for group in groups.get(place, ())}:
+                group.hear(change)
 
     def leave(self, view: Hashable, watcher: Watcher) -> None:
         found = self._groups.get(view)
@@ -237,8 +237,8 @@ class WatchHub:
             return
         del self._groups[view]
         self._open.discard(group)
-        if hint is not None:
-            about, place = self._hinted[hint[:2]], (hint[2], only)
+        for value in hint[2:]:
+            about, place = self._hinted[hint[:2]], (value, only)
             about[place].remove(group)
             if not about[place]:
                 del about[place]

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from apimachinery import errors
 from apimachinery.fields import Path, invalid
 from apimachinery.resources import ResourceInfo
+from apimachinery.selectable import NO_HEARTBEATS
 from apimachinery.selectors import Selector
 from apiserver.authz.denial import forbidden
 from apiserver.catalog import POD_ADDRESSES, Catalog
@@ -56,7 +57,8 @@ class Core:
             detail = "must be 'Metadata', 'Object', 'None', or empty"
             problem = invalid(Path("includeObject"), include, detail)
             raise errors.bad_request(f"Unable to convert to Table as requested: {problem}")
-        return Renderer(info, exchange.representation, include, self.clock)
+        shown = info.strategy.without_heartbeats if NO_HEARTBEATS.items() <= exchange.query.items() else None
+        return Renderer(info, exchange.representation, include, self.clock, shown)
 
 
 def write_of(exchange: Exchange) -> Write:
@@ -120,7 +122,7 @@ def field_validation(exchange: Exchange) -> str:
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """Selectors of a query: a function (None: all match), their texts, and an exact value that they demand."""
+    """Selectors of a query: a function (None: all match), their texts, and what an index can find of them."""
 
     matches: Matches | None = None
     texts: tuple[str, str] = ("", "")
@@ -170,10 +172,8 @@ def _hint(labels: Selector, wanted: list[tuple[str, bool, str]]) -> Hint | None:
     if exact:  # names and uids select fewer objects than kinds and phases do
         name, value = min(exact, key=lambda one: not one[0].lower().endswith(("name", "uid")))
         return "field", name, value
-    for one in labels.requirements:
-        if one.operator in ("=", "==", "in") and len(one.values) == 1:
-            return "label", one.key, next(iter(one.values))
-    return None
+    named = (one for one in labels.requirements if one.operator in ("=", "==", "in"))
+    return min((("label", one.key, *dict.fromkeys(one.values)) for one in named), key=len, default=None)
 
 
 _NAME, _NAMESPACE = NAMES

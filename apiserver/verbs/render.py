@@ -14,7 +14,7 @@ from apiserver.registry import versions
 from apiserver.registry.versions import is_cached_version
 from apiserver.request.head import JSON, PROTOBUF, Representation
 from apiserver.storage import encoding
-from apiserver.storage.cache import CacheEntry
+from apiserver.storage.cache import CacheEntry, Shown
 from apiserver.storage.encoding import Summary
 from apiserver.storage.listing import Page
 from component_base.clock import Clock
@@ -40,20 +40,23 @@ _metadata = msgspec.json.Decoder(_Metadata).decode
 class Renderer:
     """Renders objects of one resource in one representation. Stateless, so that watches can share its output."""
 
-    def __init__(self, info: ResourceInfo, shape: Representation, include_object: str, clock: Clock) -> None:
+    def __init__(
+        self, info: ResourceInfo, shape: Representation, include_object: str, clock: Clock, shown: Shown | None = None
+    ) -> None:
+        self.shown = shown
         self._info = info
         self._shape = shape
         self._include = include_object or "Metadata"
         self._clock = clock
         self._meta = f"meta.k8s.io/{shape.version}"
         # Clients who ask for this version get the bytes of the cache's entries.
-        self._as_cached = is_cached_version(info) and info.strategy.shown is None
+        self._as_cached = is_cached_version(info) and info.strategy.shown is None and shown is None
 
     @property
-    def view(self) -> tuple[str, str, str, str, str]:
+    def view(self) -> tuple[object, ...]:
         """A key: renderers with equal views give equal output."""
-        include = self._include if self._shape.transform == "Table" else ""
-        return (self._info.api_version, self._shape.transform, self._shape.version, include, self._shape.media_type)
+        shape, include = self._shape, self._include if self._shape.transform == "Table" else ""
+        return self._info.api_version, shape.transform, shape.version, include, shape.media_type, self.shown
 
     def object(self, entry: CacheEntry, columns: bool = True) -> bytes:
         match self._shape.transform:
@@ -65,6 +68,8 @@ class Renderer:
         return self.native(entry)
 
     def native(self, entry: CacheEntry) -> bytes:
+        if self.shown is not None:
+            return entry.part(self.shown)
         return entry.data if self._as_cached else versions.served(self._info, entry)
 
     def list_parts(self, page: Page) -> tuple[Iterator[bytes], int | None]:

@@ -8,7 +8,6 @@ from functools import partial
 
 from apimachinery import errors, protobuf
 from apimachinery.resources import ResourceInfo
-from apimachinery.selectable import NO_HEARTBEATS
 from apiserver.messages import MessageAnswer, frames, lines, wants_messages
 from apiserver.openapi.whole import Growing
 from apiserver.request.exchange import COMPRESSED, Exchange
@@ -69,13 +68,12 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     at = cache.at(core.feed.revision)
     after = revision if revision and not initial and revision > at else 0
     watcher = Watcher(core.feed.beat, exchange.sink if packed is None else None)
-    shown = info.strategy.without_heartbeats if NO_HEARTBEATS.items() <= exchange.query.items() else None
-    view = (namespace, after, shown, *chosen.texts, *renderer.view)
+    view = (namespace, after, *chosen.texts, *renderer.view)
 
     def sees(entry: CacheEntry) -> bool:
         return (not namespace or entry.namespace == namespace) and (matches is None or matches(entry))
 
-    make = partial(WatchGroup, sees, renderer.event, not namespace and matches is None, after, shown)
+    make = partial(WatchGroup, sees, renderer.event, not namespace and matches is None, after, renderer.shown)
     group = hub.join(view, make, watcher, chosen.hint, namespace)
     stream = WatchStream(core, exchange, cache, watcher, renderer, timeout, options.bookmarks, after, packed)
     core.traffic.opened(watcher, exchange)

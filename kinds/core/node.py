@@ -7,7 +7,7 @@ from apimachinery import Obj, names
 from apimachinery.conditions import condition
 from apimachinery.fields import SPEC, STATUS, Errors, Path, Warnings, duplicate, forbidden, internal, invalid
 from apimachinery.kind import Kind, Rules
-from apimachinery.selectable import in_spec
+from apimachinery.selectable import LEAVING, ZONE, in_spec
 from kinds.parts.addresses import network
 from kinds.parts.amounts import amount
 from kinds.parts.cells import AGE, NAME, NONE, Cells, parts
@@ -140,10 +140,18 @@ def roles(obj: Obj) -> list[str]:
     return sorted(found - {""})
 
 
-def _place(node: Obj) -> object:
-    """What other nodes need of a Node. Another program may have stored any status."""
-    status = node.get("status")
-    return node["metadata"].get("labels"), node.get("spec"), isinstance(status, dict) and status.get("addresses")
+def _only(part: object, *keys: str) -> Obj:
+    return {key: part[key] for key in keys if key in part} if isinstance(part, dict) else {}
+
+
+def _place(node: Obj) -> Obj:
+    """What other nodes need of a Node. Another program may have stored any status or taints."""
+    meta = _only(node["metadata"], "name", "creationTimestamp", "labels")
+    spec, status = _only(node.get("spec"), "podCIDR", "podCIDRs", "taints"), _only(node.get("status"), "addresses")
+    taints = spec["taints"] if isinstance(spec.get("taints"), list) else ()
+    spec["taints"] = [one for one in taints if isinstance(one, dict) and one.get("key") == LEAVING]
+    meta["labels"] = _only(meta.get("labels"), ZONE)
+    return {"kind": "Node", "apiVersion": "v1", "metadata": meta, "spec": spec, "status": status}
 
 
 NODE = Kind(

@@ -3,17 +3,22 @@
 from contextlib import ExitStack
 
 import httpx
+import msgspec
 import orjson
 
-from apimachinery.selectable import NO_HEARTBEATS
+from apimachinery.selectable import LEAVING, NO_HEARTBEATS, ZONE
+from cluster_dns.views import Node as DnsNode
+from kube_proxy.views import Node as ProxyNode
 
 NODES = "/api/v1/nodes"
 CHANGES = [
     ("/status", {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}),
-    ("", {"metadata": {"annotations": {"a": "b"}}}),
+    ("", {"metadata": {"annotations": {"a": "b"}, "labels": {"a": "b"}}}),
+    ("", {"spec": {"unschedulable": True, "taints": [{"key": "a", "effect": "NoSchedule"}]}}),
     ("/status", {"status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}}),
     ("", {"spec": {"podCIDR": "10.244.9.0/24"}}),
-    ("", {"metadata": {"labels": {"a": "b"}}}),
+    ("", {"metadata": {"labels": {ZONE: "b"}}}),
+    ("", {"spec": {"taints": [{"key": LEAVING, "effect": "NoSchedule"}]}}),
 ]
 
 
@@ -37,4 +42,21 @@ def test_reports_are_left_out_for_those_who_ask(api: httpx.Client, namespace: st
         api.delete(f"{NODES}/{namespace}")
         assert told(usual) == versions
         late = stack.enter_context(api.stream("GET", NODES, params=query | NO_HEARTBEATS))
-        assert told(quiet) == told(late) == versions[2:]
+        assert told(quiet) == told(late) == versions[3:]
+
+
+def test_they_get_what_their_views_have_and_no_images(api: httpx.Client, namespace: str) -> None:
+    status = {"addresses": [{"type": "InternalIP", "address": "192.0.2.1"}], "images": [{"names": ["large"]}]}
+    api.post(NODES, json={"metadata": {"name": namespace, "labels": {ZONE: "a"}}, "status": status})
+    spec = {"podCIDR": "10.244.9.0/24", "taints": [{"key": LEAVING, "effect": "NoSchedule"}]}
+    merge = {"content-type": "application/merge-patch+json"}
+    whole = api.patch(f"{NODES}/{namespace}", json={"spec": spec}, headers=merge).json()
+    query = {"fieldSelector": f"metadata.name={namespace}"} | NO_HEARTBEATS
+    with api.stream("GET", NODES, params=query | {"watch": "true"}) as stream:
+        found = [orjson.loads(next(stream.iter_lines()))["object"], api.get(NODES, params=query).json()["items"][0]]
+    api.delete(f"{NODES}/{namespace}")
+    for node in found:
+        assert list(node["status"]) == ["addresses"]
+        assert node["metadata"]["resourceVersion"] == whole["metadata"]["resourceVersion"]
+        for view in (ProxyNode, DnsNode):
+            assert msgspec.convert(node, view) == msgspec.convert(whole, view)

@@ -92,3 +92,17 @@ async def test_the_store_is_asked_for_a_past_in_which_an_object_was_unreadable()
     feed = Feed(store, ManualClock())
     feed.revision = 11
     assert (await Lister(store, feed).list(cache, ListQuery("a", revision=10, match=EXACT))).entries
+
+
+def test_a_list_by_several_values_of_a_label_only_looks_at_their_objects() -> None:
+    def cost(count: int) -> int:
+        cache = ResourceCache("/registry/configmaps/", Indexer())
+        cache.load([(f"n{n}/x", value("x", f"n{n}", app=str(n)), 1, 0) for n in range(count)], 1, 0.0)
+        asked = exchange_of("/api/v1/configmaps", b"labelSelector=app+in+(3,1,3,none)")
+        chosen = selection(asked, require("v1", "configmaps"), cache.indexer)
+        query = ListQuery(matches=chosen.matches, hint=chosen.hint)
+        assert [one.key for one in page(cache, query, "", 1).entries] == ["n1/x", "n3/x"]
+        assert [one.key for one in page(cache, query, "n1/x", 1).entries] == ["n3/x"]
+        return lines_run(lambda: page(cache, query, "", 1))
+
+    assert cost(2000) < cost(4) + 100

@@ -31,7 +31,7 @@ class Bed:
     def watch(self, hint: Hint | None, namespace: str = "") -> Watcher:
         def matches(entry: CacheEntry) -> bool:
             self.tried += 1
-            return hint is None or entry.hinted(hint[0], hint[1]) == hint[2]
+            return hint is None or entry.hinted(hint[0], hint[1]) in hint[2:]
 
         watcher = Watcher()
         self.hub.join(namespace or hint, lambda: WatchGroup(matches, render), watcher, hint, namespace)
@@ -121,3 +121,13 @@ def test_the_same_selector_in_a_thousand_namespaces_costs_as_little_as_in_one() 
     bed.write("x", "n7", app="other")
     assert bed.tried < 10
     assert watchers[7].take() == everywhere.take() == b"ADDED x; DELETED x; "
+
+
+async def test_a_watch_of_several_values_hears_each_change_once() -> None:
+    bed, hint = Bed(), ("label", "c", "red", "blue")
+    watcher = bed.watch(hint)
+    for colour in ("green", "blue", "red", "green"):
+        bed.write("x", c=colour)
+    assert watcher.take() == b"ADDED x; MODIFIED x; DELETED x; "
+    bed.hub.leave(hint, watcher)
+    assert not bed.hub._hinted

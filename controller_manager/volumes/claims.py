@@ -48,16 +48,20 @@ class PersistentVolumeBinder(Controller):
         self._chosen: dict[str, str] = {}
         #: By class, the `preference` of each free volume, in order.
         self._free: dict[str, list[tuple[int, int, str]]] = {}
-        self._volumes.add_handler(self._on_volume)
+        #: Where each of them is. After an error, the old state that a handler gets may never have been entered.
+        self._entered: dict[str, tuple[str, tuple[int, int, str]]] = {}
+        self._volumes.add_key_handler(self._on_volume)
 
-    def _on_volume(self, old: volumes.Volume | None, new: volumes.Volume | None) -> None:
-        if new is not None and new.spec.claimRef is None:
-            insort(self._free.setdefault(new.class_name, []), volumes.preference(new, fewest_modes=True))
-        if old is not None and old.spec.claimRef is None:
-            free = self._free[old.class_name]
-            del free[bisect_left(free, volumes.preference(old, fewest_modes=True))]
+    def _on_volume(self, name: str) -> None:
+        if name in self._entered:
+            class_name, place = self._entered.pop(name)
+            free = self._free[class_name]
+            del free[bisect_left(free, place)]
             if not free:
-                del self._free[old.class_name]
+                del self._free[class_name]
+        if (new := self._volumes.get(name)) is not None and new.spec.claimRef is None:
+            class_name, place = self._entered[name] = new.class_name, volumes.preference(new, fewest_modes=True)
+            insort(self._free.setdefault(class_name, []), place)
 
     def _fitting(self, claim: volumes.Claim) -> Iterator[volumes.Volume]:
         """The free volumes that can serve it, the best first. Those that are too small are not looked at."""

@@ -52,20 +52,20 @@ class InUse:
     shares: dict[DeviceId, dict[str, Quantity]] = field(default_factory=dict)
     _sharing: Counter[DeviceId] = field(default_factory=Counter)
 
-    def count(self, one: DeviceResult, step: int) -> None:
-        """`step` is 1 when a claim gets it, and -1 when it gives it back. Admin access leaves a device free."""
-        if one.adminAccess:
-            return
-        users = self._sharing if one.shareID else self.devices
-        users[one.id] += step
-        if one.shareID:
-            taken = self.shares.setdefault(one.id, {})
-            for name, amount in one.consumedCapacity.items():
-                taken[name] = taken.get(name, NONE) + Quantity.parse(amount) * step
+    def count(self, results: Sequence[DeviceResult], step: int) -> None:
+        """`step` is 1 when a claim gets them, and -1 when it gives them back. After an error, none is counted."""
+        held = [one for one in results if not one.adminAccess]  # which leaves a device free
+        read = [{name: Quantity.parse(text) * step for name, text in one.consumedCapacity.items()} for one in held]
+        for one, amounts in zip(held, read, strict=True):
+            users = self._sharing if one.shareID else self.devices
+            users[one.id] += step
+            if one.shareID:
+                taken = self.shares.setdefault(one.id, {})
+                taken |= {name: taken.get(name, NONE) + amount for name, amount in amounts.items()}
+                if not users[one.id]:
+                    del self.shares[one.id]
             if not users[one.id]:
-                del self.shares[one.id]
-        if not users[one.id]:
-            del users[one.id]
+                del users[one.id]
 
 
 def newest(slices: Iterable[ResourceSlice]) -> list[Pool]:

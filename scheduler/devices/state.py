@@ -68,23 +68,24 @@ class DeviceState:
             informer.add_key_handler(lambda key: callback(DEVICES_CHANGED))
 
     def _claim_changed(self, old: devices.ResourceClaim | None, new: devices.ResourceClaim | None) -> None:
+        if allocation := new and new.status.allocation:  # first: only this can fail, and the call is then repeated
+            self._count(allocation.devices.results, 1)
         if old is not None:
             self._count(self._held.pop(old.metadata.uid, ()), -1)
             if new is None or new.metadata.uid != old.metadata.uid:
                 self._end_pending(old.metadata.uid)
-        if new is not None and (allocation := new.status.allocation) is not None:
+        if new is not None and allocation:
             for uid in (new.metadata.uid, *_pods_with_extended(new)):
                 self._end_pending(uid)
             self._held[new.metadata.uid] = allocation.devices.results
-            self._count(allocation.devices.results, 1)
 
     def _end_pending(self, key: str) -> None:
         if key in self._pending:
             self._count(self._pending.pop(key).results, -1)
 
     def _count(self, results: Sequence[devices.DeviceResult], step: int) -> None:
+        self.used.count(results, step)
         for one in results:
-            self.used.count(one, step)
             for known in self.searched.values():
                 known.stale += known.reached.pop((one.driver, one.pool), ())
 
@@ -158,8 +159,8 @@ class DeviceState:
         for one in reservations:
             if one.allocation is not None:
                 self._end_pending(_key(one))
-                self._pending[_key(one)] = one
                 self._count(one.results, 1)
+                self._pending[_key(one)] = one
 
     async def forget(self, reservations: Sequence[Reservation], written: Sequence[int]) -> bool:
         """Waits until the watch has passed the revisions of claims that were `written`, maybe in a gap. Returns whether

@@ -179,3 +179,16 @@ def test_a_load_balancer_that_waits_is_only_woken_by_services_that_can_be_in_its
     assert not world.keys
     world.drop(SERVICES, "holder")
     assert world.addresses("waits")
+
+
+@pytest.mark.parametrize("sizes", [["odd"], ["1", "odd"], ["1", "odd", "2"]])
+@pytest.mark.odd_objects
+async def test_a_volume_that_the_binder_failed_to_take_leaves_nothing_behind(sizes: list[str]) -> None:
+    caches = Caches()
+    binder = PersistentVolumeBinder(caches.informers)
+    for size in sizes:
+        volume = caches.put(VOLUMES, {"metadata": {"name": "v"}, "spec": {"capacity": {"storage": size}}})
+        assert binder._free == ({} if size == "odd" else {"": [(0, int(size), "v")]})
+    caches.drop(VOLUMES, volume)
+    assert not binder._free
+    assert not binder._volumes._behind

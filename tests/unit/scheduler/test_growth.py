@@ -357,3 +357,15 @@ def test_shares_that_are_given_back_leave_those_of_others() -> None:
     assert str(used.shares["x.dev", "a", "a1"]["memory"]) == "2"
     lab.claim("2")
     assert not used.shares
+
+
+@pytest.mark.odd_objects
+async def test_a_claim_that_is_taken_again_after_errors_counts_once() -> None:
+    lab = Lab(cluster(0))
+    used = lab.world.service._device_state.used
+    for memory in ("odd", "odd", "1", "odd", "2"):
+        lab.claim("c", status=holding("a", "a1", shareID="s", consumedCapacity={"cores": "1", "memory": memory}))
+        await lab.world.settle(10)
+    assert {name: str(one) for name, one in used.shares["x.dev", "a", "a1"].items()} == {"cores": "1", "memory": "2"}
+    lab.claim("c")
+    assert not used.shares

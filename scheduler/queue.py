@@ -10,10 +10,11 @@ Pure: `now` is an argument. A pod is in exactly one of
     in flight      popped, being decided; an event meanwhile is remembered, for the watch outruns decisions
 
 Unschedulable pods are grouped by the plugins that excluded them. For an event, one check decides for a whole group, so
-the cost depends on the number of pods that it moves.
+the cost depends on the number of pods in the groups that it may help.
 """
 
 import heapq
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
 from itertools import count
@@ -103,14 +104,14 @@ class SchedulingQueue:
         else:
             self._enter(found, now)
 
-    def move(self, now: float, plugins: frozenset[str] | None = None, claim: str = "") -> None:
+    def move(self, now: float, plugins: frozenset[str] | None = None, only: Callable[[Waiting], bool] = bool) -> None:
         """The cluster has changed: moves the pods that one of `plugins` has excluded to the ready ones. None: all.
 
-        With the key of a `claim`, only the pods that use it.
+        Of these, `only` tells the ones that the change concerns (KEP-4247).
         """
         self._events += 1
         helped = [group for by, group in self._held.items() if plugins is None or not plugins.isdisjoint(by)]
-        for found in [one for group in helped for one in group.values() if not claim or claim in one.pod.claims]:
+        for found in [one for group in helped for one in group.values() if only(one)]:
             self._enter(found, now)
 
     def next_due(self) -> float | None:
@@ -161,7 +162,9 @@ class SchedulingQueue:
 #: A new or relabelled pod. Extenders do not say what may change their mind.
 POD_CAME = frozenset({"PodTopologySpread", "InterPodAffinity", "Extender"})
 #: A pod ends, shrinks or moves.
-POD_GONE = POD_CAME | {"NodeResourcesFit", "NodePorts", "VolumeRestrictions", "NodeVolumeLimits"}
+POD_GONE = POD_CAME | {"NodeResourcesFit", "NodePorts", "VolumeRestrictions", "NodeVolumeLimits", "DefaultPreemption"}
+#: For these, only pods with certain ports, labels or terms matter.
+SELECTIVE = frozenset({"NodePorts", "PodTopologySpread", "InterPodAffinity"})
 #: Another pod's claim or volume has changed, or an attachment.
 OTHERS_STORAGE_CHANGED = frozenset({"NodeVolumeLimits", "Extender"})
 STORAGE_CHANGED = OTHERS_STORAGE_CHANGED | {"VolumeBinding", "VolumeZone"}

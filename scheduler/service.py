@@ -6,7 +6,7 @@ evictions and reports wait for the network.
 """
 
 import asyncio
-from collections.abc import Awaitable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from itertools import compress
 
 from msgspec.structs import replace
@@ -22,7 +22,7 @@ from kubeclient.agreements.devices import ResourceClaim
 from kubeclient.failures import SuppressFailures, failures
 from kubeclient.informer import Informer, Informers
 from kubeclient.views import Namespace
-from scheduler import preemption, queue
+from scheduler import hints, preemption, queue
 from scheduler.binding import Cluster
 from scheduler.cache import Cache, Nomination
 from scheduler.default_selectors import DefaultSelectors
@@ -121,7 +121,7 @@ class SchedulerService:
 
     def on_storage(self, claim: str | None) -> None:
         if claim is not None:
-            self.queue.move(self._clock.monotonic(), queue.STORAGE_CHANGED, claim)
+            self._moved(queue.STORAGE_CHANGED, lambda one: not claim or claim in one.pod.claims)
         self._moved(queue.OTHERS_STORAGE_CHANGED)
 
     def on_node(self, old: Node | None, new: Node | None) -> None:
@@ -145,9 +145,9 @@ class SchedulerService:
     def on_pod(self, old: Pod | None, new: Pod | None) -> None:
         if old is not None and (new is None or old.metadata.uid != new.metadata.uid):
             self._leaves_queue(old.metadata.uid)  # it may have been created again between two watch events
-            if old.metadata.uid in self.cache.placed:
+            if before := self.cache.placed.get(old.metadata.uid):
                 self.cache.remove_pod(old.metadata.uid)
-                self._moved(queue.POD_GONE)
+                self._moved_by(before[1], queue.POD_GONE)
             old = None
         if new is None:
             return
@@ -158,12 +158,12 @@ class SchedulerService:
             self.queue.remove(new.metadata.uid)
             self._reports.drop(new.metadata.uid)
             self.cache.nominated.pop(new.metadata.uid, None)
-            has_changed = self.cache.set_pod(PodInfo(new))
-            if old is None or not old.spec.nodeName:
-                # After a gap in the watch, an assumed pod may have ended already.
-                self._moved(queue.POD_GONE if new.is_terminal and has_changed else queue.POD_CAME)
-            elif has_changed:  # what may help others: other requests after a resize, its end, new labels
-                self._moved(queue.POD_GONE)
+            before, pod = self.cache.placed.get(new.metadata.uid), PodInfo(new)
+            has_changed = self.cache.set_pod(pod)
+            if has_changed and before:  # a resize, its end, new labels, or another node than was assumed
+                self._moved_by(before[1], queue.POD_GONE)
+            if has_changed or old is None or not old.spec.nodeName:
+                self._moved_by(pod, queue.POD_CAME)
         elif new.spec.schedulerName in self._profiles:
             if new.is_terminal or new.metadata.deletionTimestamp is not None:
                 self._leaves_queue(new.metadata.uid)
@@ -192,9 +192,13 @@ class SchedulerService:
         if self.cache.nominated.pop(uid, None) is not None:
             self._moved(queue.POD_GONE)
 
-    def _moved(self, plugins: frozenset[str] | None) -> None:
-        self.queue.move(self._clock.monotonic(), plugins)
+    def _moved(self, plugins: frozenset[str] | None, only: Callable[[Waiting], bool] = bool) -> None:
+        self.queue.move(self._clock.monotonic(), plugins, only)
         self._wake.set()
+
+    def _moved_by(self, pod: PodInfo, plugins: frozenset[str]) -> None:
+        self._moved(plugins - queue.SELECTIVE)
+        self._moved(plugins & queue.SELECTIVE, lambda one: hints.concerns(pod, one, self._labels_of))
 
     # -- Decisions
 
@@ -303,8 +307,10 @@ class SchedulerService:
                 sentence = str(error)
             if pod.uid not in self.queue.waiting:
                 return
-        losers = self._nominate(pod, chosen, profile)
-        self.queue.failed(pod.uid, decision.blocked_by, self._clock.monotonic())
+        losers, blocked_by = self._nominate(pod, chosen, profile), decision.blocked_by
+        if may_preempt and blocked_by & queue.SELECTIVE and self.cache.used_below(pod.priority, "pods").any():
+            blocked_by |= {"DefaultPreemption"}  # a victim may have its port, and any other pod the room that it lacks
+        self.queue.failed(pod.uid, blocked_by, self._clock.monotonic())
         claim = self._devices.releasable(pod, self.cache.table, decision.message)
         devices = "no new claims to deallocate" if not pod.pod.spec.resourceClaims else "still not schedulable"
         if claim is not None:

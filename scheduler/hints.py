@@ -1,0 +1,22 @@
+"""Which waiting pods are tried again when another pod comes to a node or leaves it (KEP-4247). Pure."""
+
+from scheduler import selectors
+from scheduler.plugins.node_choice import conflict
+from scheduler.plugins.pods_near import NamespaceLabels, term_matches
+from scheduler.pod_info import PodInfo, required
+from scheduler.queue import Waiting
+
+
+def concerns(other: PodInfo, waiting: Waiting, labels_of: NamespaceLabels) -> bool:
+    """False only if the filters in `queue.SELECTIVE` say the same with and without `other`."""
+    pod, spec, meta = waiting.pod, waiting.pod.pod.spec, other.pod.metadata
+    spread = spec.topologySpreadConstraints if meta.namespace == pod.pod.metadata.namespace else ()
+    # Affinity counts for a deletion, too: when the last pod of its own group is gone, a pod may start anywhere.
+    terms = *required(spec.affinity, anti=True), *required(spec.affinity, anti=False)
+    return (
+        any(conflict(wanted, used) for wanted in pod.host_ports for used in other.host_ports)
+        or ("PodTopologySpread" in waiting.blocked_by and not spec.topologySpreadConstraints)  # its profile's defaults
+        or any(selectors.matches(one.labelSelector, meta.labels) for one in spread)
+        or any(term_matches(term, pod, other, labels_of) for term in terms)
+        or any(term_matches(term, other, pod, labels_of) for term in required(other.pod.spec.affinity, anti=True))
+    )

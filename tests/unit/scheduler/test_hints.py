@@ -1,0 +1,107 @@
+"""A pod that comes or goes wakes all waiting pods that it may help, and few others."""
+
+from random import Random
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from scheduler import preemption
+from scheduler.framework.cycle import feasible
+from scheduler.framework.profile import Choice
+from scheduler.queue import QueuePlace
+from scheduler.views import Pod
+from tests.steps import lines_run
+from tests.unit.scheduler.test_growth import HOST, cluster, refused, shown
+from tests.unit.scheduler.test_service import World
+from tests.unit.scheduler.worlds import make_pod
+
+SPREAD = {"topologyKey": HOST, "maxSkew": 1, "minDomains": 3, "whenUnsatisfiable": "DoNotSchedule"}
+RULES = "port", "spread", "podAntiAffinity", "podAffinity"
+
+
+def rule(kind: str, app: str) -> dict[str, Any]:
+    term = {"topologyKey": HOST, "labelSelector": {"matchLabels": {"app": app}}}
+    if kind == "port":
+        return {"hostPorts": [ord(app)]}
+    if kind == "spread":
+        return {"topologySpreadConstraints": [SPREAD | term]}
+    return {"affinity": {kind: {"requiredDuringSchedulingIgnoredDuringExecution": [term]}}}
+
+
+@pytest.mark.parametrize("kind", RULES[:3])
+async def test_the_life_of_another_application_wakes_nobody(kind: str) -> None:
+    world = cluster(1)
+    first = shown(world, "first", "", node="n0", labels={"app": "a"}, **rule(kind, "a"))
+    for number in range(20):
+        shown(world, f"p{number}", "", labels={"app": "a"}, **rule(kind, "a"))
+    assert len(await refused(world)) == 20
+    other = shown(world, "other", "", node="n0", labels={"app": "b"}, **rule(kind, "b"))
+    ending = replace(other, metadata=replace(other.metadata, deletionTimestamp="2026-01-01T00:00:00Z"))
+    world.service.on_pod(other, ending)
+    assert lines_run(lambda: world.service.on_pod(ending, None)) < 20 * 80
+    assert await refused(world) == []
+    world.service.on_pod(first, None)
+    await refused(world)
+    assert len(world.cluster.bound) == 1
+
+
+async def test_any_pod_may_leave_the_room_with_which_preemption_for_a_port_is_of_use() -> None:
+    world = cluster(1)
+    shown(world, "low", "1", node="n0", hostPorts=[80])
+    other = shown(world, "other", "3", node="n0", priority=5)
+    shown(world, "new", "2", priority=5, hostPorts=[80])
+    await refused(world)
+    assert world.cluster.evicted == []
+    world.service.on_pod(other, None)
+    await refused(world)
+    assert world.cluster.evicted == ["low"]
+
+
+async def test_the_default_constraints_of_a_profile_count() -> None:
+    defaults = {"defaultingType": "List", "defaultConstraints": [SPREAD]}
+    world = World(**{"default-scheduler": Choice(arguments={"PodTopologySpread": defaults})})
+    world.add_nodes("n0")
+    service = {"metadata": {"name": "a", "namespace": "default"}, "spec": {"selector": {"app": "a"}}}
+    world.show("/api/v1/services", object, service)
+    first = shown(world, "first", "", node="n0", labels={"app": "a"})
+    shown(world, "new", "", labels={"app": "a"})
+    assert await refused(world) == ["new"]
+    world.service.on_pod(first, None)
+    assert await refused(world) == []
+    assert world.cluster.bound == {"new": "n0"}
+
+
+async def test_the_port_of_a_pod_that_somebody_bound_elsewhere_is_free() -> None:
+    world = cluster(1)
+    first, _ = (shown(world, name, "", hostPorts=[80]) for name in "ab")
+    assert await refused(world) == ["b"]
+    world.service.on_pod(first, make_pod("a", node="elsewhere", hostPorts=[80]))
+    await refused(world)
+    assert "b" in world.cluster.bound
+
+
+async def test_no_pod_sleeps_that_fits_or_could_preempt() -> None:
+    rng = Random(1)
+
+    def some(name: str, node: str = "") -> Pod:
+        spec = rule(rng.choice(RULES), rng.choice("ab")) | {"priority": rng.choice((0, 0, 1))}
+        return make_pod(name, rng.choice("012"), node=node, labels={"app": rng.choice("ab")}, **spec)
+
+    for turn in range(1000):
+        world = cluster(rng.choice((1, 2)))
+        service, cache = world.service, world.service.cache
+        placed = [some(name, rng.choice(list(cache.table.rows))) for name in "abcd"]
+        for pod in (*placed[1:], some("new")):
+            service.on_pod(None, pod)
+        if not await refused(world) or cache.nominated:
+            continue
+        relabelled = replace(placed[1], metadata=replace(placed[1].metadata, labels={"app": rng.choice("abc")}))
+        changes = [(None, placed[0]), (placed[1], relabelled), (placed[2], None), (placed[3], None)]
+        waiting, profile = service.queue.waiting["uid-new"], service._profiles["default-scheduler"]
+        for old, new in rng.sample(changes, 4):
+            service.on_pod(old, new)
+            if waiting.place is QueuePlace.UNSCHEDULABLE:
+                assert not feasible(waiting.pod, cache.table, profile.filters).any(), turn
+                if new is None:
+                    assert not preemption.find(waiting.pod, cache, profile, lambda namespace: ())[0], turn

@@ -4,11 +4,24 @@ WHAT is controllers, cores, creates, idle, large, pods, proxy, sched or store.
 """
 
 import importlib
+import os
+import signal
 import sys
+from contextlib import suppress
+
+from component_base.processes import children
 
 if __name__ == "__main__":
     which = sys.argv.pop(1) if len(sys.argv) > 1 else "--help"
     if which in ("-h", "--help"):
         print(__doc__)
-    else:
+        sys.exit()
+    try:
         importlib.import_module("bench." + {"sched": "scheduling"}.get(which, which)).main()
+    except KeyboardInterrupt:
+        for child in children(os.getpid()):  # nobody else stops one that was still starting
+            with suppress(OSError, KeyboardInterrupt):
+                os.kill(child, signal.SIGTERM)
+                os.waitpid(child, 0)
+        print("bench: interrupted", file=sys.stderr)
+        sys.exit(130)

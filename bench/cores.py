@@ -31,16 +31,12 @@ def confine(plane: Plane, cores: int, part: float) -> None:
     """Gives the processes of the plane so many simulated cores, each this part of a real one, until they end."""
     tree, quota, upstream = CgroupTree(), int(PERIOD * part), plane.upstream is not None
     pids = [pid for one in plane.processes.values() for pid in (one.process.pid, *children(one.process.pid))]
+    plane.afterwards.callback(tree.remove, GROUP)
     tree.ensure(GROUP, PodCgroup(MAX_SHARES, quota * cores))
     for number, pid in enumerate(pids):
         alone = f"{GROUP}/{0 if upstream else number}"
         tree.ensure(alone, PodCgroup(MAX_SHARES, quota * (cores if upstream else 1)))
         (tree.mount / ("cpu" if tree.version == 1 else "") / alone[1:] / "cgroup.procs").write_text(str(pid))
-
-
-def release() -> None:
-    """Removes what `confine` has made, after the plane has ended."""
-    CgroupTree().remove(GROUP)
 
 
 def measure(cores: int, upstream: Path | None) -> list[float]:
@@ -54,15 +50,13 @@ def measure(cores: int, upstream: Path | None) -> list[float]:
         time.sleep(5.0)  # services load what they need after that, too; with a tenth of a core it would take minutes
         confine(plane, cores, 0.1)
         body = {"data": {"key": "x" * 200}}
-        found = [
+        return [
             uvloop.run(lean_http.rate(plane.config, CONNECTIONS, count, request))
             for count, request in (
                 (cores * COUNT, lambda c, n: c.prepared("POST", MAPS, {"metadata": {"name": f"m{n}"}, **body})),
                 (cores * COUNT * 4, lambda c, n: c.prepared("GET", f"{MAPS}/m{n % COUNT}")),
             )
         ]
-    release()
-    return found
 
 
 def main() -> None:

@@ -26,8 +26,8 @@ import uvloop
 
 from bench.applications import MAPS, PODS, config_map
 from bench.controllers import POD, SERVICES
-from bench.cores import confine, release
-from bench.lean_http import LeanConnection, opened, send
+from bench.cores import confine
+from bench.lean_http import LeanConnection, opened, send, share_out
 from bench.plane import Plane, started
 from bench.played import followed, make_namespace, make_nodes, now
 from kubeclient.rest import MERGE, RestClient
@@ -169,18 +169,16 @@ async def lasting(load: Load, client: RestClient, nodes: int, each: int) -> None
     """Pods that are there all the time, `each` on every node. Returns when all are running."""
     for number in range(-(-nodes // NODES_FOR_A_NAMESPACE) if each else 0):
         await make_namespace(client, f"lasting-{number}")
-    numbers = iter(range(nodes * each))
 
-    async def create() -> None:
-        for number in numbers:
-            node = number % nodes
-            path = f"/api/v1/namespaces/lasting-{node // NODES_FOR_A_NAMESPACE}/pods"
-            pod = {"metadata": {"name": f"p-{number}"}, "spec": {**POD, "nodeName": f"n{node}"}}
-            await load.ask("create a pod", "POST", path, pod)
-            if number and number % 10_000 == 0:
-                print(f"({number} of {nodes * each} lasting pods, {load.running} running)", flush=True)
+    async def create(_: int, number: int) -> None:
+        node = number % nodes
+        path = f"/api/v1/namespaces/lasting-{node // NODES_FOR_A_NAMESPACE}/pods"
+        pod = {"metadata": {"name": f"p-{number}"}, "spec": {**POD, "nodeName": f"n{node}"}}
+        await load.ask("create a pod", "POST", path, pod)
+        if number and number % 10_000 == 0:
+            print(f"({number} of {nodes * each} lasting pods, {load.running} running)", flush=True)
 
-    await asyncio.gather(*(create() for _ in range(CONNECTIONS // 4)))
+    await share_out(range(CONNECTIONS // 4), range(nodes * each), create)
     for _ in itertools.takewhile(lambda _: load.running < nodes * each, itertools.count()):
         await asyncio.sleep(0.1)
 
@@ -255,4 +253,3 @@ def main() -> None:
             who = f"{nodes} nodes, {'upstream' if upstream else 'ours'}"
             print(f"\n{who:27}rate      median        99 %     longest;  CPU and memory of services", flush=True)
             print(*uvloop.run(measure(plane, nodes, given)), sep="\n", flush=True)
-        release()

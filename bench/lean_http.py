@@ -7,11 +7,11 @@ would measure httpx instead. Only answers with a Content-Length or in chunks are
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import urlsplit
 
 from apimachinery.decode import JSON, PROTOBUF
@@ -87,6 +87,8 @@ class LeanConnection:
 
 
 Request = Callable[[LeanConnection, int], bytes]
+W = TypeVar("W")
+T = TypeVar("T")
 
 
 async def rate(config: KubeConfig, connections: int, count: int, request: Request) -> float:
@@ -109,10 +111,15 @@ async def opened(config: KubeConfig, count: int) -> AsyncIterator[list[LeanConne
 
 
 async def send(connections: Sequence[LeanConnection], count: int, request: Request) -> None:
-    numbers = iter(range(count))
+    await share_out(connections, range(count), lambda one, number: one.exchange(request(one, number)))
 
-    async def work(connection: LeanConnection) -> None:
-        for number in numbers:
-            await connection.exchange(request(connection, number))
 
-    await asyncio.gather(*map(work, connections))
+async def share_out(workers: Iterable[W], items: Iterable[T], work: Callable[[W, T], Awaitable[object]]) -> None:
+    """Each worker takes the next item when it has done its last one."""
+    left = iter(items)
+
+    async def run(worker: W) -> None:
+        for item in left:
+            await work(worker, item)
+
+    await asyncio.gather(*map(run, workers))

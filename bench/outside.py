@@ -84,7 +84,7 @@ http {{
 
 def routes(count: int, port: int, pem: str) -> RoutesDocument:
     def to(service: str, path: str = "", filters: RouteFilters | None = None) -> RouteRule:
-        return RouteRule(path, shares=(BackendShare(RouteBackend("bench", service)),), filters=filters)
+        return RouteRule(path, shares=(BackendShare(RouteBackend("bench", service, "http")),), filters=filters)
 
     changed = RouteFilters(request=HeaderChanges(set=(("x-set", "new"),)))
     plain = [Site(f"h{number}.example.com", (to("echo", "/echo"), to("application"))) for number in range(count)]
@@ -92,21 +92,31 @@ def routes(count: int, port: int, pem: str) -> RoutesDocument:
     return RoutesDocument((ProxyListener(port, sites=sites, certificates=(SiteCertificate(pem),), tls_port=port + 1),))
 
 
-async def start(folder: Path, document: RoutesDocument) -> int:
-    """A node's proxy. The result is its process id."""
+def http_proxy(folder: Path, threads: int) -> tuple[HttpProxy, HaproxyProcess, Informers, Informer[Any]]:
+    """A node's proxy without an apiserver, and where it reads its endpoints and its routes."""
     client, clock = RestClient(KubeConfig("http://none")), SystemClock()
     informers, secrets = Informers(client, clock), published(client, clock)
+    process, place = HaproxyProcess(folder), HaproxySetup(str(folder), threads, *worker_identity())
+    return HttpProxy(secrets, informers, process, place, clock), process, informers, secrets
+
+
+async def start(folder: Path, document: RoutesDocument) -> int:
+    """The result is the proxy's process id."""
+    proxy, process, informers, secrets = http_proxy(folder, os.cpu_count() or 1)
     for name, port in (("application", APPLICATION), ("echo", ECHO)):
-        piece = {
-            "metadata": {"name": name, "namespace": "bench", "labels": {"kubernetes.io/service-name": name}},
-            "endpoints": [{"addresses": ["127.0.0.1"]}],
-            "ports": [{"name": "", "port": port, "protocol": "TCP"}],
-        }
-        put(informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice), piece)
+        put_slice(informers, name, ["127.0.0.1"], port)
     put(secrets, {"metadata": {"name": "x", "namespace": "n"}, "data": pack(document)})
-    process, place = HaproxyProcess(folder), HaproxySetup(str(folder), os.cpu_count() or 1, *worker_identity())
-    await HttpProxy(secrets, informers, process, place, clock).sync()
+    await proxy.sync()
     return process.pid
+
+
+def put_slice(informers: Informers, name: str, addresses: list[str], port: int = 8080) -> None:
+    piece = {
+        "metadata": {"name": name, "namespace": "bench", "labels": {"kubernetes.io/service-name": name}},
+        "endpoints": [{"addresses": [one], "nodeName": "another"} for one in addresses],
+        "ports": [{"name": "http", "port": port, "protocol": "TCP"}],
+    }
+    put(informers.of("/apis/discovery.k8s.io/v1/endpointslices", EndpointSlice), piece)
 
 
 def put(informer: Informer[Any], body: object) -> None:

@@ -3,20 +3,15 @@
 import re
 import sys
 import tempfile
-import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
-import uvloop
-
-from bench.played import make_namespace
 from component_base.pki import CertificateAuthority
 from component_base.processes import children, cpu_seconds
 from controller_manager.entry import ROLES, additions
 from kubeclient.kubeconfig import APISERVERS, KubeConfig
-from kubeclient.rest import RestClient
 from tests.integration.cluster_parts import (
     MASTERS,
     START_SECONDS,
@@ -28,6 +23,7 @@ from tests.integration.cluster_parts import (
     start_store,
 )
 from tests.integration.ports import free_port
+from tests.waiting import eventually
 
 #: Upstream's clients limit themselves to 20 to 100 requests a second by default.
 UNLIMITED = ("--kube-api-qps=5000", "--kube-api-burst=5000")
@@ -50,6 +46,8 @@ class Plane(ExitStack):
         certificates: Certificates | None = None,
     ) -> None:
         super().__init__()
+        #: What is done when all processes have ended.
+        self.afterwards = self.enter_context(ExitStack())
         self._folder, self.upstream = folder, upstream
         self._election = "--leader-elect-retry-period=5s" if elects else "--leader-elect=false"
         self._certificates = certificates or Certificates.create(folder / "pki", MASTERS)  # whose requests never wait
@@ -84,8 +82,6 @@ class Plane(ExitStack):
         return [*urls, *pair, f"--trusted-ca-file={authority}", "--client-cert-auth"]
 
     def start_apiserver(self) -> None:
-        """Also once more, after `server.stop()`."""
-        began = time.monotonic()
         self.server: ApiServer = start_apiserver(
             self._folder,
             self._store_url,
@@ -97,19 +93,19 @@ class Plane(ExitStack):
         )
         self.processes["apiserver"] = self.enter_context(self.server)
         with self.server.http() as client:
-            while client.get("/readyz").status_code != 200:
-                assert time.monotonic() < began + START_SECONDS, self.server.text()[-2000:]
-                time.sleep(0.02)
+            eventually(lambda: client.get("/readyz").is_success, START_SECONDS)
         self.kubeconfig = self.server.kubeconfig
         self.config = KubeConfig.load(self.kubeconfig())
         self.kubeconfig().with_name(APISERVERS).write_text(self.server.url)  # as kube_proxy does: there is one master
 
     def make_namespace(self, name: str) -> None:
-        """For planes without controllers: with the account that one of them would make."""
+        """With the account that pods need. If controllers run, this waits until they have made it."""
         with self.server.http() as client:
             client.post("/api/v1/namespaces", json={"metadata": {"name": name}}).raise_for_status()
             accounts = f"/api/v1/namespaces/{name}/serviceaccounts"
-            client.post(accounts, json={"metadata": {"name": "default"}}).raise_for_status()
+            if "controller_manager" not in self.processes:
+                client.post(accounts, json={"metadata": {"name": "default"}}).raise_for_status()
+            eventually(lambda: client.get(f"{accounts}/default").is_success, START_SECONDS)
 
     def start_controllers(self, *flags: str) -> None:
         pki = self._certificates.folder
@@ -153,15 +149,10 @@ class Plane(ExitStack):
 @contextmanager
 def started(upstream: Path | None, *flags: str, serving: Sequence[str] = (), **more: Any) -> Iterator[Plane]:
     """A plane in a temporary folder, with a namespace `bench`. `flags` are for controllers, the rest for Plane."""
-
-    async def prepare() -> None:
-        async with RestClient(plane.config) as client:
-            await make_namespace(client, "bench")
-
     with (
         tempfile.TemporaryDirectory(prefix="skiff-bench-", ignore_cleanup_errors=True) as folder,
         Plane(Path(folder), upstream, *serving, **more) as plane,
     ):
         plane.start_controllers(*flags)
-        uvloop.run(prepare())
+        plane.make_namespace("bench")
         yield plane

@@ -5,8 +5,8 @@ import re
 from collections.abc import AsyncIterator
 from typing import Any
 
-from apimachinery.errors import StatusError
 from bench.lean_http import LeanConnection, send
+from kubeclient.failures import SuppressFailures
 from kubeclient.rest import RestClient, WatchEvent
 
 SENDERS = 16
@@ -30,13 +30,15 @@ async def make_nodes(senders: list[LeanConnection], count: int) -> None:
 async def make_namespace(client: RestClient, name: str) -> None:
     """Also waits for the account that pods need, which a controller creates. Raises TimeoutError."""
     await client.create("/api/v1/namespaces", {"metadata": {"name": name}})
+    await until_served(client, f"/api/v1/namespaces/{name}/serviceaccounts/default")
+
+
+async def until_served(client: RestClient, path: str) -> Any:
     async with asyncio.timeout(120):
         while True:
-            try:
-                await client.get(f"/api/v1/namespaces/{name}/serviceaccounts/default")
-                return
-            except StatusError:
-                await asyncio.sleep(0.1)
+            with SuppressFailures():
+                return await client.get(path)
+            await asyncio.sleep(0.1)
 
 
 async def now(client: RestClient, path: str) -> str:

@@ -12,6 +12,7 @@ import statistics
 import tempfile
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack, closing
 from pathlib import Path
 from typing import Any
 
@@ -19,9 +20,6 @@ import msgspec
 
 from bench import outside
 from component_base.clock import SystemClock
-from kube_proxy.http.haproxy import HaproxySetup as HttpPlace
-from kube_proxy.http.process import HaproxyProcess, worker_identity
-from kube_proxy.http.service import HttpProxy, published
 from kube_proxy.netlink.transaction import TableSocket
 from kube_proxy.nft import Nft, TableWriter
 from kube_proxy.policies import table
@@ -29,7 +27,7 @@ from kube_proxy.policies.pods import Pods
 from kube_proxy.policies.views import NetworkPolicy, PodAddress
 from kube_proxy.rules.base import Network
 from kube_proxy.service import ProxyService
-from kube_proxy.views import EndpointSlice, Service
+from kube_proxy.views import Service
 from kubeclient.agreements import routes
 from kubeclient.informer import Informers
 from kubeclient.kubeconfig import KubeConfig
@@ -41,7 +39,6 @@ CHANGES = 50
 #: A node has at most 110 pods.
 PODS_HERE = 100
 ENDPOINTS = 10
-SLICES = "/apis/discovery.k8s.io/v1/endpointslices"
 
 
 def cpu() -> float:
@@ -129,14 +126,6 @@ class Policies(Bed):
         }
 
 
-def _slice(name: str, addresses: Sequence[str]) -> dict[str, Any]:
-    return {
-        "metadata": {"name": name, "namespace": "bench", "labels": {"kubernetes.io/service-name": name}},
-        "endpoints": [{"addresses": [one], "nodeName": "another"} for one in addresses],
-        "ports": [{"name": "http", "port": 8080, "protocol": "TCP"}],
-    }
-
-
 class Services(Bed):
     """Services with ten endpoints each; every tenth has a node port."""
 
@@ -159,7 +148,7 @@ class Services(Bed):
         """Replaces the Service's last endpoint by another one in each call."""
         pods = [number * ENDPOINTS + one for one in range(ENDPOINTS)]
         pods[-1] += turn * self._count * ENDPOINTS
-        outside.put(self._informers.of(SLICES, EndpointSlice), _slice(f"s{number}", [pod_ip(one) for one in pods]))
+        outside.put_slice(self._informers, f"s{number}", [pod_ip(one) for one in pods])
 
     def costs(self, turn: int) -> dict[str, float]:
         which = turn * 10 % self._count
@@ -175,11 +164,8 @@ class Ingresses(Bed):
     def __init__(self, place: Place, count: int) -> None:
         super().__init__(place)
         self._count, self._folder = count, Path(tempfile.mkdtemp(prefix="bench-http-"))
-        client, clock = RestClient(KubeConfig("http://none")), SystemClock()
-        self._informers, secrets = Informers(client, clock), published(client, clock)
-        self._process = HaproxyProcess(self._folder)
-        where = HttpPlace(str(self._folder), 1, *worker_identity())
-        self.write = HttpProxy(secrets, self._informers, self._process, where, clock).sync
+        proxy, self._process, self._informers, secrets = outside.http_proxy(self._folder, 1)
+        self.write = proxy.sync
         for number in range(count):
             self._move(number, 0)
             rule = routes.RouteRule(shares=(routes.BackendShare(routes.RouteBackend("bench", f"s{number}", "http")),))
@@ -188,8 +174,7 @@ class Ingresses(Bed):
             outside.put(secrets, {"metadata": {"name": f"bench.{number}", "namespace": "skiff-ingress"}, "data": data})
 
     def _move(self, number: int, turn: int) -> None:
-        addresses = ["127.0.0.1", "127.0.0.2", f"127.0.{turn}.3"]
-        outside.put(self._informers.of(SLICES, EndpointSlice), _slice(f"s{number}", addresses))
+        outside.put_slice(self._informers, f"s{number}", ["127.0.0.1", "127.0.0.2", f"127.0.{turn}.3"])
 
     def costs(self, turn: int) -> dict[str, float]:
         return {"changed endpoints": self.spend(lambda: self._move(turn % self._count, turn + 1))}
@@ -202,23 +187,13 @@ class Ingresses(Bed):
 
 def compare(what: str, make: Callable[[Place, int], Any], sizes: Sequence[int]) -> None:
     """Prints a table: a row for each kind of change, a column for each size."""
-    places = [Place(f"bench-changes-{size}") for size in sizes]
-    beds: list[Any] = []
-    all_rules: list[float] = []
-    try:
-        for place, size in zip(places, sizes, strict=True):
-            beds.append(make(place, size))
-            all_rules.append(beds[-1].spend(lambda: None))
-        spent: list[dict[str, list[float]]] = [{} for _ in beds]
-        for turn in range(CHANGES):
-            for bed, lists in zip(beds, spent, strict=True):
-                for name, value in bed.costs(turn).items():
-                    lists.setdefault(name, []).append(value)
-    finally:
-        for one in (*beds, *places):
-            one.close()
-    rows = [("all of them", all_rules)]
-    rows += [(name, [statistics.mean(lists[name]) for lists in spent]) for name in spent[0]]
+    with ExitStack() as stack:
+        places = {size: stack.enter_context(closing(Place(f"bench-changes-{size}"))) for size in sizes}
+        beds = [stack.enter_context(closing(make(place, size))) for size, place in places.items()]
+        rows = [("all of them", [bed.spend(lambda: None) for bed in beds])]
+        turns = [[bed.costs(turn) for bed in beds] for turn in range(CHANGES)]
+    for name in turns[0][0]:
+        rows.append((name, [statistics.mean(one[name] for one in own) for own in zip(*turns, strict=True)]))
     print(f"\n{what.ljust(36)}" + "".join(f"{size:>10,}" for size in sizes))
     for name, values in rows:
         print(name.ljust(36) + "".join(f"{value:>7.{2 if value < 1000 else 0}f} ms" for value in values))

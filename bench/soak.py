@@ -10,7 +10,8 @@ from collections.abc import Awaitable, Callable, Iterable
 from apimachinery.errors import StatusError
 from bench import applications
 from bench.applications import MAPS, PODS, config_map, pod
-from bench.played import AMOUNTS, SENDERS
+from bench.lean_http import share_out
+from bench.played import AMOUNTS, SENDERS, until_served
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE, RestClient
 
@@ -52,13 +53,7 @@ async def work(client: RestClient, size: int) -> None:
 
 
 async def each(names: Iterable[str], work: Callable[[str], Awaitable[object]]) -> None:
-    left = iter(names)
-
-    async def one() -> None:
-        for name in left:
-            await patiently(work, name)
-
-    await asyncio.gather(*(one() for _ in range(SENDERS)))
+    await share_out([work] * SENDERS, names, patiently)
 
 
 async def patiently(work: Callable[[str], Awaitable[object]], name: str) -> None:
@@ -86,12 +81,7 @@ async def custom(client: RestClient, kind: str) -> None:
     body = {"group": "soak.example.com", "scope": "Cluster", "names": names, "versions": [version]}
     await client.create(DEFINITIONS, {"metadata": {"name": f"{kind}s.soak.example.com"}, "spec": body})
     path = f"/apis/soak.example.com/v1/{kind}s"
-    while True:
-        try:
-            await client.get(path)
-            break
-        except Exception:  # noqa: BLE001 - it takes a moment until a new kind is served
-            await asyncio.sleep(0.1)
+    await until_served(client, path)
     for number in range(10):
         object_ = {"apiVersion": "soak.example.com/v1", "kind": kind.capitalize(), "metadata": {"name": f"o{number}"}}
         await client.create(path, {**object_, "spec": {"word": f"{kind}-{number}"}})

@@ -21,6 +21,7 @@ from pathlib import Path
 
 import uvloop
 
+from bench.lean_http import share_out
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import RpcError
 from skiff_pb.etcd import rpc_pb2
@@ -125,11 +126,10 @@ async def rate(operation: Operation, clients: int, store: Store, seconds: float)
 
 async def deliveries(watchers: int, store: Store, seconds: float) -> float:
     """Events per second that reach so many watchers while 16 clients write."""
-    seen, ready = 0, asyncio.Event()
-    created = 0
+    seen, ready = 0, asyncio.Barrier(watchers + 1)
 
     async def watch(channel: Http2Channel) -> None:
-        nonlocal seen, created
+        nonlocal seen
 
         async def requests() -> AsyncIterator[rpc_pb2.WatchRequest]:
             create = rpc_pb2.WatchCreateRequest(key=b"/bench/", range_end=b"/bench0")
@@ -138,9 +138,8 @@ async def deliveries(watchers: int, store: Store, seconds: float) -> float:
 
         async for response in channel.stream(WATCH, "Watch", requests()):
             seen += len(response.events)
-            created += response.created
-            if created == watchers:
-                ready.set()
+            if response.created:
+                await ready.wait()
 
     async with asyncio.TaskGroup() as group:
         watches = [group.create_task(watch(store.channels[number % len(store.channels)])) for number in range(watchers)]
@@ -204,7 +203,7 @@ async def measure_upkeep(stores: Sequence[Store], keys: int) -> None:
     memory, restart, idle = [], [], []
     for store in stores:
         before = store.resident_megabytes()
-        await fill(store, keys)
+        await share_out(store.channels * 25, range(keys), put)
         memory.append((store.resident_megabytes() - before) / keys * 1_000_000)
         syncs = store.syncs()
         await asyncio.sleep(IDLE_SECONDS)
@@ -217,16 +216,6 @@ async def measure_upkeep(stores: Sequence[Store], keys: int) -> None:
     row("MB for a million keys", *memory)
     row(f"restart with {keys} keys, s", *restart)
     row("idle, syncs a second", *idle)
-
-
-async def fill(store: Store, keys: int) -> None:
-    numbers = iter(range(keys))
-
-    async def client(channel: Http2Channel) -> None:
-        for number in numbers:
-            await channel.unary(KV, "Put", rpc_pb2.PutRequest(key=b"/filled/%08d" % number, value=VALUE))
-
-    await asyncio.gather(*(client(store.channels[n % len(store.channels)]) for n in range(100)))
 
 
 def main() -> None:

@@ -18,10 +18,10 @@ async def until(condition: Callable[[], object]) -> None:
             await asyncio.sleep(0.002)
 
 
-def eventually(condition: Callable[[], T | None]) -> T:
+def eventually(condition: Callable[[], T | None], seconds: float = SECONDS) -> T:
     """Returns the first result that counts as true."""
-    end = time.monotonic() + SECONDS
+    end = time.monotonic() + seconds
     while not (found := condition()):
-        assert time.monotonic() < end, f"still {found!r} after {SECONDS} s"
+        assert time.monotonic() < end, f"still {found!r} after {seconds} s"
         time.sleep(0.02)
     return found

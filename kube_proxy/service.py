@@ -157,7 +157,7 @@ class ProxyService:
         if self._waiting_since is None:
             self._waiting_since = self._clock.monotonic()
 
-    def _on_range(self, old: ServiceCIDR | None, new: ServiceCIDR | None) -> None:
+    def _on_range(self, old: object, new: object) -> None:
         self._watch.again_with_addresses()
         self._changed()
 
@@ -166,8 +166,7 @@ class ProxyService:
         if len(parts) == 2 and parts[0] == parts[1]:
             return  # such as the taints of many nodes that fall silent: each would have all routes read again
         self._nodes_dirty = True
-        self._watch.again_with_addresses()
-        self._changed()
+        self._on_range(old, new)
 
     async def run(self) -> None:
         """Runs for ever; call it when the informers are synced."""

@@ -4,9 +4,6 @@ Upstream's pkg/scheduler/framework/plugins/helper/spread.go has the same rule. O
 count.
 """
 
-from collections.abc import Callable
-from functools import partial
-
 from msgspec import Struct, convert
 
 from apimachinery import Obj
@@ -33,26 +30,18 @@ class Selecting(Struct, frozen=True):
 class DefaultSelectors:
     def __init__(self, informers: Informers) -> None:
         self._services = informers.of("/api/v1/services", Selecting)
-        self._controllers: dict[str, LabelSelector] = {}
-        informers.of("/api/v1/replicationcontrollers", Selecting).add_handler(partial(self._changed, LabelSelector))
-        for plural in ("replicasets", "statefulsets"):
-            read = partial(convert, type=LabelSelector)
-            informers.of(f"/apis/apps/v1/{plural}", Selecting).add_handler(partial(self._changed, read))
-
-    def _changed(self, read: Callable[[Obj], LabelSelector], old: Selecting | None, new: Selecting | None) -> None:
-        if old == new:
-            return
-        if old is not None:
-            self._controllers.pop(old.metadata.uid, None)
-        if new is not None:
-            self._controllers[new.metadata.uid] = read(new.spec.selector)
+        self._replication = informers.of("/api/v1/replicationcontrollers", Selecting)
+        self._sets = [informers.of(f"/apis/apps/v1/{plural}", Selecting) for plural in ("replicasets", "statefulsets")]
+        for informer in (self._replication, *self._sets):
+            informer.add_index("uid", lambda one: [one.metadata.uid])
 
     def of_pod(self, pod: PodInfo) -> LabelSelector:
         """Empty if nothing selects the pod."""
         meta = pod.pod.metadata
         owner = next((one.uid for one in meta.ownerReferences if one.controller), "")
         labels: dict[str, str] = {}
-        for service in self._services.selecting(meta.namespace, meta.labels):
-            labels |= service.spec.selector
-        own = self._controllers.get(owner, LabelSelector())
+        for one in self._services.selecting(meta.namespace, meta.labels) + self._replication.indexed("uid", owner):
+            labels |= one.spec.selector
+        found = (one.spec.selector for informer in self._sets for one in informer.indexed("uid", owner))
+        own = convert(next(found, {}), LabelSelector)
         return LabelSelector({**labels, **own.matchLabels}, own.matchExpressions)

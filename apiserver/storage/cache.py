@@ -115,10 +115,6 @@ class CacheEntry(Struct, gc=False, eq=False):
         """The same state with the revision at which it was deleted, or has left a view."""
         return CacheEntry(self.key, encoding.replace_revision(self.data, revision), revision, self.summary)
 
-    def outdated(self) -> None:
-        """Drops the decoded object; the bytes take a tenth of its memory."""
-        self._object = None
-
 
 #: The entries whose object was decoded since the last `forget_decoded`.
 _decoded: list[CacheEntry] = []
@@ -131,7 +127,7 @@ def forget_decoded() -> None:
     several times the memory of its bytes.
     """
     for entry in _decoded:
-        entry.outdated()
+        entry._object = None
     _decoded.clear()
 
 
@@ -341,7 +337,7 @@ class ResourceCache:
         self.forget(now)
         self._tell(change)
         if previous is not None:
-            previous.outdated()
+            previous._object = None  # the bytes take a tenth of its memory
 
     def _entry(self, key: str, value: bytes, revision: int, lease: int) -> CacheEntry | None:
         """None if the value is not an object: another program has written it, and it must not stop the cache."""
@@ -445,8 +441,7 @@ class ResourceCache:
         self.check_readable()
         start = after or (f"{namespace}/" if namespace else None)
         end = f"{namespace}0" if namespace else None  # "0" follows "/"
-        whole = start is None and end is None
-        keys = iter(self.entries) if whole else self.entries.irange(start, end, inclusive=(not after, False))
+        keys = self.entries.irange(start, end, inclusive=(not after, False)) if start else self.entries
         return map(self.entries.__getitem__, keys)
 
     def count(self, namespace: str, after: str = "") -> int:

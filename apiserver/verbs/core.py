@@ -24,11 +24,10 @@ from apiserver.storage.cache import CacheEntry, Hint
 from apiserver.storage.encoding import NAMES, Indexer
 from apiserver.storage.feed import Feed
 from apiserver.storage.listing import Lister
+from apiserver.storage.watchers import Matches
 from apiserver.verbs.render import Renderer
 from component_base.clock import Clock
 from component_base.rng import Rng
-
-Matches = Callable[[CacheEntry], bool]
 
 
 @dataclass(slots=True)

@@ -1,7 +1,8 @@
 """Renders entries in the requested form: the stored bytes, another version, a table, or only metadata."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from typing import Any, TypeVar
 
 import msgspec
 import orjson
@@ -28,6 +29,7 @@ BATCH_BYTES = 64 * 1024
 STORED_BATCH_BYTES = 256 * 1024
 #: Items as JSON with commas between them.
 RenderItems = Callable[[list[CacheEntry]], bytes]
+T = TypeVar("T")
 
 
 class _Metadata(msgspec.Struct, gc=False):
@@ -86,13 +88,10 @@ class Renderer:
         size += len(opening) + max(0, len(page.entries) - 1) + len(end) - (0 if self._info.custom else heads)
         return _as_stored(opening, page.entries, end, self._info.custom is not None), size
 
-    def _item(self, entry: CacheEntry) -> bytes:
-        """As upstream, items of built-in kinds do not repeat what the list's own kind says."""
-        data = self.native(entry)
-        return data if self._info.custom is not None else encoding.untyped(data)
-
     def _joined(self, entries: list[CacheEntry]) -> bytes:
-        return b",".join([self._item(entry) for entry in entries])
+        """As upstream, items of built-in kinds do not repeat what the list's own kind says."""
+        items = map(self.native, entries)
+        return b",".join(items if self._info.custom is not None else map(encoding.untyped, items))
 
     def _list_form(self, page: Page) -> tuple[Obj, bytes, RenderItems | None]:
         """The list's own fields, the name of the field for items, and what renders them (None: as they are stored)."""
@@ -116,16 +115,12 @@ class Renderer:
     async def protobuf_list(self, page: Page) -> bytes:
         """Raises WireError for kinds without a protobuf form."""
         items: list[bytes] = []
-        for batch in _batches(page.entries):
-            items += [protobuf.encode_message(self._decoded(entry)) for entry in batch]
+        render = self._partial_json if self._shape.transform else self.native
+        for batch in batches(page.entries):
+            items += [protobuf.encode_message(orjson.loads(render(entry))) for entry in batch]
             await next_turn()
         head, _, _ = self._list_form(page)
         return protobuf.encode_list(head["apiVersion"], head["kind"], head["metadata"], items)
-
-    def _decoded(self, entry: CacheEntry) -> Obj:
-        if self._shape.transform:
-            return self._partial(entry.peek())
-        return orjson.loads(self.native(entry))
 
     def event(self, kind: str, entry: CacheEntry, first: bool) -> bytes:
         return self._frame(kind, self.object(entry, first))
@@ -191,21 +186,23 @@ class Renderer:
         return rows
 
 
-def _batches(entries: list[CacheEntry], most: int = BATCH_BYTES) -> Iterator[list[CacheEntry]]:
-    start = size = 0
-    for end, entry in enumerate(entries, 1):
-        size += len(entry.kept)
-        if size >= most:
-            yield entries[start:end]
-            start, size = end, 0
-    if start < len(entries):
-        yield entries[start:]
+def batches(
+    items: Iterable[T], most: int = BATCH_BYTES, size_of: Callable[[Any], int] = lambda entry: len(entry.kept)
+) -> Iterator[list[T]]:
+    batch, size = [], 0
+    for item in items:
+        batch.append(item)
+        if (size := size + size_of(item)) >= most:
+            yield batch
+            batch, size = [], 0
+    if batch:
+        yield batch
 
 
 def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: bool) -> Iterator[bytes]:
-    """Joins larger batches, since nothing is decoded; each byte is copied once. See `Renderer._item` for `is_typed`."""
+    """Joins larger batches, since nothing is decoded; each byte is copied once. See `_joined` for `is_typed`."""
     before = opening
-    for batch in _batches(entries, STORED_BATCH_BYTES):
+    for batch in batches(entries, STORED_BATCH_BYTES):
         members = [memoryview(data := one.data)[1 if is_typed else data.index(b'"metadata"') :] for one in batch]
         members[0] = memoryview(before + b"{" + members[0])
         yield b",{".join(members)
@@ -215,7 +212,7 @@ def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: 
 
 def _between(opening: bytes, entries: list[CacheEntry], render: RenderItems, end: bytes) -> Iterator[bytes]:
     before = opening
-    for batch in _batches(entries):
+    for batch in batches(entries):
         yield before + render(batch)
         before = b","
     yield end if entries else opening + end
@@ -224,7 +221,7 @@ def _between(opening: bytes, entries: list[CacheEntry], render: RenderItems, end
 def _indented(head: Obj, field: bytes, entries: list[CacheEntry], render: RenderItems) -> Iterator[bytes]:
     """Indented as orjson would do it, but without the whole list in memory."""
     before = b'%b,\n  "%b": [' % (orjson.dumps(head, option=orjson.OPT_INDENT_2)[:-2], field)
-    for batch in _batches(entries):
+    for batch in batches(entries):
         items = orjson.dumps(orjson.loads(b"[%b]" % render(batch)), option=orjson.OPT_INDENT_2)
         yield before + items[1:-2].replace(b"\n", b"\n  ")
         before = b","

@@ -16,7 +16,7 @@ from apiserver.request.queries import list_options
 from apiserver.storage.cache import CacheEntry, Change, ResourceCache
 from apiserver.storage.watchers import Watcher, WatchGroup
 from apiserver.verbs.core import Core, selection
-from apiserver.verbs.render import Renderer
+from apiserver.verbs.render import Renderer, batches
 from component_base.tasks import spawn
 
 BOOKMARK_SECONDS = 60.0
@@ -78,7 +78,7 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     stream = WatchStream(core, exchange, cache, watcher, renderer, timeout, options.bookmarks, after, packed)
     core.traffic.opened(watcher, exchange)
     try:
-        past = chunks(group.initial(watcher, entries, changes))
+        past: Iterator[bytes] = map(b"".join, batches(group.initial(watcher, entries, changes), CHUNK_BYTES, len))
         past = itertools.chain([next(past, b"")], past)  # render the first piece before any live event
         del entries, changes  # a watch lasts for an hour, and would keep objects that are long gone
         await stream.run(past, at if initial else None, media_type)
@@ -118,20 +118,6 @@ async def changes_since(
     if changes is None:
         raise errors.expired(f"too old resource version: {revision} ({cache.floor})")
     return changes
-
-
-def chunks(pieces: Iterable[bytes]) -> Iterator[bytes]:
-    """Joins the pieces to chunks of at least CHUNK_BYTES."""
-    batch: list[bytes] = []
-    size = 0
-    for piece in pieces:
-        batch.append(piece)
-        size += len(piece)
-        if size >= CHUNK_BYTES:
-            yield b"".join(batch)
-            batch, size = [], 0
-    if batch:
-        yield b"".join(batch)
 
 
 @dataclass(slots=True)

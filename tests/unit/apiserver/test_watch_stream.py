@@ -127,7 +127,7 @@ async def test_a_watch_whose_first_object_cannot_be_shown_leaves_nothing_behind(
     def event(*_: Any) -> bytes:
         raise ValueError("no form")
 
-    renderer = SimpleNamespace(view=(), event=event)
+    renderer = SimpleNamespace(shown=None, view=(), event=event)
     core: Any = SimpleNamespace(
         feed=feed, clock=clock, traffic=Traffic(clock, feed.times), renderer=lambda *_: renderer
     )
@@ -155,7 +155,7 @@ async def test_an_open_watch_keeps_nothing_that_it_has_sent(since: int) -> None:
     async def send(message: Any) -> None:
         sent.extend(message.get("body", b""))
 
-    renderer = SimpleNamespace(view=(), event=lambda *_: event)
+    renderer = SimpleNamespace(shown=None, view=(), event=lambda *_: event)
     core: Any = SimpleNamespace(
         feed=feed, clock=clock, traffic=Traffic(clock, feed.times), renderer=lambda *_: renderer
     )

@@ -1,4 +1,4 @@
-"""Which waiting pods are tried again when another pod comes to a node or leaves it (KEP-4247). Pure."""
+"""Which waiting pods are tried again when another pod comes to a node or leaves it (KEP-4247)."""
 
 from scheduler import selectors
 from scheduler.plugins.node_choice import conflict
@@ -6,15 +6,20 @@ from scheduler.plugins.pods_near import NamespaceLabels, term_matches
 from scheduler.pod_info import PodInfo, required
 from scheduler.queue import Waiting
 
+#: So many comparisons cost about as much as another attempt, before which a pod waits out its backoff at no cost.
+MOST_COMPARED = 50
+
 
 def concerns(other: PodInfo, waiting: Waiting, labels_of: NamespaceLabels) -> bool:
-    """False only if the filters in `queue.SELECTIVE` say the same with and without `other`."""
+    """False only if the filters in `queue.SELECTIVE` say the same with and without `other`. Counts the call."""
+    waiting.compared += 1
     pod, spec, meta = waiting.pod, waiting.pod.pod.spec, other.pod.metadata
     spread = spec.topologySpreadConstraints if meta.namespace == pod.pod.metadata.namespace else ()
     # Affinity counts for a deletion, too: when the last pod of its own group is gone, a pod may start anywhere.
     terms = *required(spec.affinity, anti=True), *required(spec.affinity, anti=False)
     return (
-        any(conflict(wanted, used) for wanted in pod.host_ports for used in other.host_ports)
+        waiting.compared > MOST_COMPARED
+        or any(conflict(wanted, used) for wanted in pod.host_ports for used in other.host_ports)
         or ("PodTopologySpread" in waiting.blocked_by and not spec.topologySpreadConstraints)  # its profile's defaults
         or any(selectors.matches(one.labelSelector, meta.labels) for one in spread)
         or any(term_matches(term, pod, other, labels_of) for term in terms)

@@ -44,6 +44,7 @@ class Waiting:
     explained_at: float = -inf  # when a whole decision last refused it, if it has not changed since
     blocked_by: frozenset[str] = frozenset()  # plugins whose verdict kept it out
     events_seen: int | None = None  # how many there were when it was popped; None if it has changed since
+    compared: int = 0  # with so many pods that came or went, since its last attempt
     ticket: int = 0  # number of its newest heap entry; older ones are ignored
 
 
@@ -96,7 +97,7 @@ class SchedulingQueue:
             return
         first, longest = self.backoff
         found.ready_at = now + min(longest, first * 2.0 ** min(found.attempts - 1, 30))  # more may overflow
-        found.blocked_by = blocked_by
+        found.blocked_by, found.compared = blocked_by, 0
         found.explained_at = now if is_explained else found.explained_at
         if blocked_by and found.events_seen == self._events:
             self._put(found, QueuePlace.UNSCHEDULABLE)

@@ -171,7 +171,8 @@ def _hint(labels: Selector, wanted: list[tuple[str, bool, str]]) -> Hint | None:
     if exact:  # names and uids select fewer objects than kinds and phases do
         name, value = min(exact, key=lambda one: not one[0].lower().endswith(("name", "uid")))
         return "field", name, value
-    named = (one for one in labels.requirements if one.operator in ("=", "==", "in"))
+    # A watch takes memory for each value of its hint.
+    named = (one for one in labels.requirements if one.operator in ("=", "==", "in") and len(one.values) <= 100)
     return min((("label", one.key, *dict.fromkeys(one.values)) for one in named), key=len, default=None)
 
 

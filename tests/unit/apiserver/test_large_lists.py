@@ -106,3 +106,8 @@ def test_a_list_by_several_values_of_a_label_only_looks_at_their_objects() -> No
         return lines_run(lambda: page(cache, query, "", 1))
 
     assert cost(2000) < cost(4) + 100
+
+
+def test_a_selector_with_very_many_values_takes_no_place_for_each() -> None:
+    asked = exchange_of("/api/v1/configmaps", f"labelSelector=app+in+({','.join(map(str, range(101)))})".encode())
+    assert selection(asked, require("v1", "configmaps"), Indexer()).hint is None

@@ -105,3 +105,16 @@ async def test_no_pod_sleeps_that_fits_or_could_preempt() -> None:
                 assert not feasible(waiting.pod, cache.table, profile.filters).any(), turn
                 if new is None:
                     assert not preemption.find(waiting.pod, cache, profile, lambda namespace: ())[0], turn
+
+
+async def test_a_flood_of_other_pods_is_not_compared_with_each_that_waits() -> None:
+    world = cluster(1)
+    for number in range(201):
+        shown(world, f"p{number}", "", hostPorts=[80])
+    assert len(await refused(world)) == 200
+
+    def come_and_go() -> None:
+        world.service.on_pod(shown(world, "other", "", node="n0"), None)
+
+    costs = [lines_run(come_and_go) for _ in range(100)]
+    assert costs[-1] < costs[0] / 4

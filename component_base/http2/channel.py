@@ -143,13 +143,16 @@ class _ClientConnection(Http2Connection):
         self._next_id += 2
         return call, frame(kind, END_HEADERS, call.id, payload)
 
-    def limit(self, seconds: float) -> Deadlines[_Call]:
-        """The time limit shared by all calls with so many seconds."""
+    def limit(self, call: _Call, seconds: float | None) -> Deadlines[_Call] | None:
+        """Begins the call's time; returns the limit that all calls with so many seconds share."""
+        if seconds is None:
+            return None
         found = self._limits.get(seconds)
         if found is None:
             if len(self._limits) >= _MOST_LIMITS:
                 self._limits.clear()  # running calls keep the old ones, new calls get new ones
             found = self._limits[seconds] = Deadlines(seconds, self._expire)
+        found.begin(call)
         return found
 
     def _expire(self, call: _Call) -> None:
@@ -160,6 +163,27 @@ class _ClientConnection(Http2Connection):
         if call.id in self.streams:
             self.reset(call, CANCEL)
         call.finish(code, message)
+
+    async def next_response(self, call: _Call, decode: Callable[[bytes], Any]) -> Any:
+        """None after the last. Raises RpcError, or the error of the requests."""
+        while not call.messages:
+            if call.status is None:
+                await call.wait()
+            elif call.status[0] is not Code.OK:
+                raise call.failure or RpcError(*call.status)
+            else:
+                return None
+        message = call.messages.popleft()
+        self.credit(call)
+        return decode(message)
+
+    def leave(self, call: _Call, sender: asyncio.Task[None] | None, limit: Deadlines[_Call] | None) -> None:
+        """Cancels a streaming call if it is not over."""
+        if sender is not None:
+            sender.cancel()
+        if limit is not None:
+            limit.end(call)
+        self.end(call, Code.CANCELLED, "the client has cancelled the call")
 
     def on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
         call: _Call | None = self.streams.get(stream_id)
@@ -209,46 +233,6 @@ def _outcome(headers: Headers, ends: bool) -> tuple[Code, str] | None:
     if ends or found.get(":status") != "200":
         return Code.UNAVAILABLE, f"the peer answered with HTTP status {found.get(':status')}, not with gRPC"
     return None
-
-
-class _StreamedCall:
-    """A call whose responses the caller takes one by one."""
-
-    def __init__(
-        self,
-        connection: _ClientConnection,
-        call: _Call,
-        decode: Callable[[bytes], Any],
-        sender: asyncio.Task[None] | None,
-        limit: Deadlines[_Call] | None,
-    ) -> None:
-        self._connection = connection
-        self._call = call
-        self._decode = decode
-        self._sender = sender
-        self._limit = limit
-
-    async def next(self) -> Any:
-        """None after the last. Raises RpcError, or the error of the requests."""
-        call = self._call
-        while not call.messages:
-            if call.status is None:
-                await call.wait()
-            elif call.status[0] is not Code.OK:
-                raise call.failure or RpcError(*call.status)
-            else:
-                return None
-        message = call.messages.popleft()
-        self._connection.credit(call)
-        return self._decode(message)
-
-    def end(self) -> None:
-        """Cancels the call if it is not over."""
-        if self._sender is not None:
-            self._sender.cancel()
-        if self._limit is not None:
-            self._limit.end(self._call)
-        self._connection.end(self._call, Code.CANCELLED, "the client has cancelled the call")
 
 
 class Http2Channel:
@@ -308,10 +292,7 @@ class Http2Channel:
             connection.write(head)
             connection.send_message(call, message, ends=True, at_once=is_alone)
         connection.waiting += 1
-        limit = None
-        if timeout is not None:
-            limit = connection.limit(timeout)
-            limit.begin(call)
+        limit = connection.limit(call, timeout)
         try:
             await call.over
         except asyncio.CancelledError:
@@ -357,7 +338,7 @@ class Http2Channel:
             connection = await self._connect(timeout)
         call, head = connection.open(method.block + _extra(timeout, metadata))
         connection.write(head)
-        sender, limit = None, None
+        sender = None
         if method.takes_stream:
             if callable(requests):
                 requests(RequestStream(connection, call))
@@ -365,11 +346,8 @@ class Http2Channel:
                 sender = spawn(_send(connection, call, requests), f"requests of {name}")
         else:
             connection.send_message(call, requests.SerializeToString(), ends=True)
-        if timeout is not None:
-            limit = connection.limit(timeout)
-            limit.begin(call)
-        responses = _StreamedCall(connection, call, method.decode, sender, limit)
-        return responses.next, responses.end
+        leave = functools.partial(connection.leave, call, sender, connection.limit(call, timeout))
+        return functools.partial(connection.next_response, call, method.decode), leave
 
     async def close(self) -> None:
         self.close_now()

@@ -189,7 +189,7 @@ class RaftNode:
     def _campaigns_alone(self) -> bool:
         """Whether this is the only voter, so that it need not wait for an election time-out."""
         is_alone = self._raw.configuration.voters == {self._replica.member_id}
-        if self._replica.role is not Role.FOLLOWER or not is_alone:
+        if self._raw.role is not Role.FOLLOWER or not is_alone:
             return False
         self._raw.campaign()
         return self._raw.has_ready()
@@ -314,7 +314,7 @@ class RaftNode:
 
     def _roster_changed(self) -> None:
         self._roster_version = self._replica.roster_version
-        if self._replica.is_removed:
+        if self.is_removed_member(self.member_id):
             raise self._removed()
         known = {member.id: member for member in self.members()}
         if self.member_id not in known:
@@ -371,12 +371,10 @@ class RaftNode:
             return
         try:
             for message in messages:
-                if message.kind is MessageType.PROPOSE and self.is_leader:
+                is_proposal = message.kind is MessageType.PROPOSE and self.is_leader
+                if is_proposal and not any(entry.kind in CHANGES for entry in message.entries):
                     # Proposals that other members forward are collected with our own, so that they share an append.
-                    if any(entry.kind in CHANGES for entry in message.entries):
-                        self._raw.step(message)
-                    else:
-                        self._proposals.forward([(entry.data, entry.kind) for entry in message.entries])
+                    self._proposals.forward([(entry.data, entry.kind) for entry in message.entries])
                 else:
                     self._raw.step(message)
         except LostEntriesError as problem:
@@ -509,7 +507,7 @@ class RaftNode:
 
     @property
     def is_leader(self) -> bool:
-        return self._replica.role is Role.LEADER
+        return self._raw.role is Role.LEADER
 
     @property
     def is_learner(self) -> bool:

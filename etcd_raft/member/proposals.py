@@ -142,7 +142,7 @@ class Proposals:
                 self._sent[self._replica.raw.term] = alive[-1][0]
             if is_taken or not alive:
                 del self._queue[: len(batch)]
-                self._last_forwarded = 0 if self._replica.role is Role.LEADER or not alive else alive[-1][0]
+                self._last_forwarded = 0 if self._replica.raw.role is Role.LEADER or not alive else alive[-1][0]
                 if self._queue:
                     self._wake.set()
         while self._changes:
@@ -152,7 +152,8 @@ class Proposals:
             del self._changes[0]
 
     def _is_under_way(self) -> bool:
-        return self._replica.has_uncommitted if self._replica.role is Role.LEADER else bool(self._last_forwarded)
+        raft = self._replica.raw
+        return raft.log.committed < raft.log.last_index if raft.role is Role.LEADER else bool(self._last_forwarded)
 
     def _is_wanted(self, request: int) -> bool:
         waiting = self._waiting.get(request)
@@ -175,7 +176,7 @@ class Proposals:
         """Refuses requests that waited too long; `refusal` gets the time since which they have waited."""
         self._last_forwarded = 0  # the message may have been lost
         # While this member leads, they only wait for a disk, and their clients still wait for them.
-        patience = self._request_seconds if self._replica.role is Role.LEADER else FORWARDED_SECONDS
+        patience = self._request_seconds if self._replica.raw.role is Role.LEADER else FORWARDED_SECONDS
         if now - self._forwarded_since > patience:
             self._forwarded = []
         self._settle(now, refusal)

@@ -59,21 +59,9 @@ class Replica:
     # -- Queries by the event loop
 
     @property
-    def role(self) -> Role:
-        return self.raw.role
-
-    @property
-    def is_removed(self) -> bool:
-        return self.member_id in self.roster.removed
-
-    @property
-    def has_uncommitted(self) -> bool:
-        return self.raw.log.committed < self.raw.log.last_index
-
-    @property
     def leads_with_all_applied(self) -> bool:
         """Whether this member is the leader and has applied all entries of earlier terms."""
-        return self.role is Role.LEADER and self.applied_term == self.raw.term
+        return self.raw.role is Role.LEADER and self.applied_term == self.raw.term
 
     # -- Processing a Ready
 
@@ -156,9 +144,7 @@ class Replica:
         self._prepared = (file, self.state_machine.load(self.storage.chunks(file)))
 
     def _install(self, meta: SnapshotMeta) -> None:
-        if self._prepared is None or self._prepared[0].header.meta != meta:
-            self.prepare(meta)
-        assert self._prepared is not None
+        assert self._prepared is not None, "prepare() first"
         file, loaded = self._prepared
         self._prepared = None
         self.state_machine.become(loaded)

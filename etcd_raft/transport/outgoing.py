@@ -102,10 +102,6 @@ class _Outbox:
     def take(self) -> tuple[list[bytes], int]:
         """As many messages as fit into one envelope, and their size."""
         messages = self.messages
-        if self._size <= wire.MAX_ENVELOPE_BYTES:
-            size = self._size
-            self.clear()
-            return messages, size
         taken, size = 0, 0
         for data in messages:
             if taken and size + len(data) > wire.MAX_ENVELOPE_BYTES:
@@ -114,10 +110,6 @@ class _Outbox:
         self.messages = messages[taken:]
         self._size -= size
         return messages[:taken], size
-
-    def clear(self) -> None:
-        self.messages = []
-        self._size = 0
 
 
 class PeerTransport:
@@ -315,7 +307,7 @@ class _Peer:
                     log.warning("the connection to member %x at %s is down: %s", self._member, self.url, complaint)
                     self._complaints.add(complaint)
             self.is_connected = False
-            self._outbox.clear()
+            self._outbox = _Outbox()
             self._fail()
             await self._transport.clock.sleep(0.1 if attempt < 3 else 0.5)
 

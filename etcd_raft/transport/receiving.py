@@ -6,7 +6,7 @@ A stream for another cluster or member is refused by name: the cause is usually 
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from typing import Any
 
 from component_base.clock import Clock
@@ -125,20 +125,8 @@ class PeerHandler:
 
     async def members(self, request: peer_pb2.Empty, context: CallContext) -> peer_pb2.MembersReply:
         node = self._node
-        return peer_pb2.MembersReply(
-            cluster_id=node.cluster_id,
-            member_id=node.member_id,
-            members=[
-                peer_pb2.PeerMember(
-                    id=member.id,
-                    name=member.name,
-                    peer_urls=member.peer_urls,
-                    client_urls=member.client_urls,
-                    is_learner=member.is_learner,
-                )
-                for member in node.members()
-            ],
-        )
+        members = [peer_pb2.PeerMember(**asdict(member)) for member in node.members()]
+        return peer_pb2.MembersReply(cluster_id=node.cluster_id, member_id=node.member_id, members=members)
 
     async def promote(self, request: peer_pb2.PromoteRequest, context: CallContext) -> peer_pb2.Empty:
         await self._node.promote_member(request.member_id)

@@ -137,7 +137,7 @@ class Stack:
         return [host.life for host in self.hosts.values() if host.life is not None]
 
     def leader(self) -> Life | None:
-        leaders = [life for life in self.lives() if life.replica.role is Role.LEADER]
+        leaders = [life for life in self.lives() if life.replica.raw.role is Role.LEADER]
         return max(leaders, key=lambda life: life.node.term) if leaders else None
 
     def reached(self, sender: int, receiver: int) -> Life | None:

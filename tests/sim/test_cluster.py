@@ -113,7 +113,7 @@ def storm(seed: int, changes_members: bool) -> World:
             for _ in range(rng.randrange(12)):
                 world.propose(rng.choice(list(world.machines)))
             for member, machine in list(world.machines.items()):
-                believes = machine.replica is not None and machine.replica.role is Role.LEADER
+                believes = machine.replica is not None and machine.replica.raw.role is Role.LEADER
                 if believes or rng.random() < 0.2:
                     world.read(member)
             if rng.random() < 0.25:

@@ -236,7 +236,7 @@ class World:
         machine.ready = None
         self._confirm(machine, ready)
         self.invariants.check(self.now, {m: c.replica for m, c in self.machines.items() if c.replica is not None})
-        if replica.is_removed:
+        if replica.member_id in replica.roster.removed:
             self.note(f"m{machine.member} has been removed")
             machine.replica, machine.is_gone = None, True
             return
@@ -267,6 +267,8 @@ class World:
         replica = machine.replica
         assert replica is not None
         self.invariants.applied(machine.member, replica.raw.term, ready.committed)
+        if ready.snapshot is not None:
+            replica.prepare(ready.snapshot)
         self._answer(machine.member, replica.apply(ready))
 
     def _answer(self, member: int, answers: Iterable[AppliedProposal]) -> None:
@@ -415,7 +417,7 @@ class World:
         self._work(self.machines[member])
 
     def leader(self) -> Replica | None:
-        leaders = [m.replica for m in self.machines.values() if m.replica and m.replica.role is Role.LEADER]
+        leaders = [m.replica for m in self.machines.values() if m.replica and m.replica.raw.role is Role.LEADER]
         return max(leaders, key=lambda r: r.raw.term) if leaders else None
 
 

@@ -352,11 +352,14 @@ class Http2Channel:
     async def close(self) -> None:
         self.close_now()
 
-    def close_now(self) -> None:
+    def close_now(self, aborts: bool = False) -> None:
+        """With `aborts`, sockets close without waiting for the peer, so the event loop may end next."""
         self._is_closed = True
         self.stop_connecting()
         for connection in self._opened:
-            if not connection.is_closed:
+            if aborts:
+                connection.abort()
+            elif not connection.is_closed:
                 connection.close()
 
     def stop_connecting(self) -> None:

@@ -1,4 +1,4 @@
-"""Sends messages to the other members: one stream to each, reopened in the background; snapshots use separate calls.
+"""Sends messages to the other members: one stream to each, reopened in the background; snapshots use other threads.
 
 Delivery is not reliable, and Raft does not need it: when a stream breaks, waiting messages are dropped and the core is
 informed. The stream to a peer that is silent for a while is closed, to notice the end of a partition soon.
@@ -15,7 +15,7 @@ from component_base.clock import Clock
 from component_base.http2.channel import Http2Channel, RequestStream
 from component_base.rpc import ClientTls, RpcError
 from component_base.tallies import Counter, Durations
-from component_base.tasks import spawn
+from component_base.tasks import on_own_loop, spawn
 from component_base.unheard import UNHEARD_SECONDS
 from etcd_raft.ports import Member, unavailable
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
@@ -286,11 +286,6 @@ class _Peer:
         for task in self._snapshots:
             task.cancel()
 
-    def connect(self, url: str, gone_seconds: float | None = None) -> Http2Channel:
-        address = parse_url(url)
-        tls = self._transport.tls if address.is_tls else None
-        return Http2Channel(address.target, tls, gone_seconds=gone_seconds)
-
     async def _run(self) -> None:
         attempt = 0
         while True:
@@ -312,7 +307,9 @@ class _Peer:
             await self._transport.clock.sleep(0.1 if attempt < 3 else 0.5)
 
     async def _stream(self, url: str) -> None:
-        channel = self.connect(url, GONE_SECONDS)
+        address = parse_url(url)
+        tls = self._transport.tls if address.is_tls else None
+        channel = Http2Channel(address.target, tls, gone_seconds=GONE_SECONDS)
         now = self._transport.clock.monotonic
         self._sequence = self._receipt = 0
         self._sent_at.clear()
@@ -362,7 +359,6 @@ class _Peer:
 
     async def _send_snapshot(self, message: Message) -> bool:
         assert message.snapshot is not None
-        channel = self.connect(self.url)
         try:
             file = await asyncio.to_thread(self._transport.source.find_snapshot, message.snapshot)
             if file is None:
@@ -375,7 +371,8 @@ class _Peer:
                 membership=file.header.membership,
             )
             parts = parts_of(first, self._transport.source.chunks(file))
-            await channel.unary(PEER, "InstallSnapshot", parts, timeout=SNAPSHOT_SECONDS)
+            url, tls = self.url, self._transport.tls
+            await on_own_loop(lambda: ask(url, tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS))
             log.info("member %x has taken a snapshot of %d bytes", self._member, file.size)
             self._pause = FIRST_PAUSE
             return True
@@ -384,8 +381,6 @@ class _Peer:
         except (OSError, CorruptionError) as problem:
             log.warning("cannot read the snapshot for member %x, so a new one is written: %s", self._member, problem)
             self._transport.listener.snapshot_unreadable()
-        finally:
-            channel.close_now()
         pause, self._pause = self._pause, min(2 * self._pause, MAX_PAUSE)
         await self._transport.clock.sleep(pause)
         return False

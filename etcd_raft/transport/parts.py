@@ -1,13 +1,12 @@
 """Converts a snapshot to a stream of messages: mypyc translates `outgoing.py`, and knows no such generators."""
 
-import asyncio
 from collections.abc import AsyncIterator, Iterator
 
 from skiff_pb.raft import peer_pb2
 
 
 async def parts_of(first: peer_pb2.SnapshotPart, chunks: Iterator[bytes]) -> AsyncIterator[peer_pb2.SnapshotPart]:
-    """`first` describes the snapshot. A thread reads the chunks, since that blocks."""
+    """`first` describes the snapshot. Reading the chunks blocks, so this needs an event loop of its own."""
     yield first
-    while chunk := await asyncio.to_thread(next, chunks, b""):
+    for chunk in chunks:
         yield peer_pb2.SnapshotPart(chunk=chunk)

@@ -25,7 +25,7 @@ async def ask(
     try:
         return await channel.unary(service, rpc, request, timeout=seconds)
     finally:
-        await channel.close()
+        channel.close_now(aborts=True)
 
 
 class PeerQuestions:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
+from collections.abc import Iterator
 
 import pytest
 
@@ -54,6 +56,26 @@ async def test_a_snapshot_that_cannot_be_read_is_written_anew(is_gone: bool) -> 
         await crew.pass_time(1.0)
         assert disk.read(path) == intact
         assert not leader._raw.wants_snapshot
+
+
+async def test_a_snapshot_is_sent_by_another_loop_until_its_member_is_removed(monkeypatch: pytest.MonkeyPatch) -> None:
+    loops = []
+
+    def endless(_: object) -> Iterator[bytes]:
+        loops.append(asyncio._get_running_loop())
+        yield from itertools.repeat(bytes(10_000))
+
+    async with Pair() as pair:
+        meta = SnapshotMeta(50, 3)
+        pair.from_files.create_snapshot(meta, b"roster").finish()
+        monkeypatch.setattr(pair.from_files, "chunks", endless)
+        pair.transport.send([Message(MessageType.SNAPSHOT, 2, 1, 3, snapshot=meta)])
+        await until(lambda: loops and pair.to_files.unfinished)
+        pair.transport.set_peers([])
+        await until(lambda: pair.host and not pair.host.connections and not pair.to_files.unfinished)
+        assert pair.sender.snapshots == [(2, False)]
+        assert loops[0] not in (None, asyncio.get_running_loop())
+        await until(lambda: loops[0] and loops[0].is_closed())
 
 
 def write_and_compact(net: Network) -> None:

@@ -61,8 +61,8 @@ class StateMachine(Protocol):
     def load(self, chunks: Iterable[bytes]) -> object:
         """Reads the state that `snapshot` has written, for `become`. May run on another thread; changes nothing."""
 
-    def become(self, loaded: object) -> None:
-        """Replaces the present state by the result of `load`."""
+    def become(self, loaded: object) -> object:
+        """Replaces the present state by the result of `load`. Returns what takes long to free of the old one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -224,6 +224,8 @@ class RaftNode:
                 await self._disk.run(lambda: replica.prepare(meta))
             await self._persisted(ready)
             self._apply(ready)
+            if meta is not None:
+                self._tasks.create_task(asyncio.to_thread(replica.replaced.clear), name="freeing the old state")
         elif self._disk.is_waited_for:
             self._apply(ready)
             await self._persisted(ready)

@@ -46,6 +46,8 @@ class Replica:
         self.snapshot_bytes = restart.snapshot.size if restart.snapshot is not None else 0
         self.bytes_since_snapshot = 0
         self._prepared: tuple[SnapshotFile, object] | None = None
+        #: The state before the last received snapshot. Who clears this waits until its memory and files are freed.
+        self.replaced: list[object] = []
         #: From the first to the last number of the requests since the start.
         self._proposed = range(0)
         assert config.member_id == self.member_id
@@ -147,7 +149,7 @@ class Replica:
         assert self._prepared is not None, "prepare() first"
         file, loaded = self._prepared
         self._prepared = None
-        self.state_machine.become(loaded)
+        self.replaced = [self.state_machine.become(loaded)]
         self.roster = Roster.decode(file.header.membership)
         self.roster_version += 1
         self.applied_index, self.applied_term = meta.index, meta.term

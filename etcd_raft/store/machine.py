@@ -109,15 +109,16 @@ class StoreMachine:
         """Raises ValueError if the data are not a snapshot of this store."""
         return saved_state.load(chunks, self._recent())
 
-    def become(self, loaded: object) -> None:
+    def become(self, loaded: object) -> object:
         assert isinstance(loaded, SavedState)
-        space = self.space = loaded.space
+        replaced, self.space = self.space, loaded.space
         self.applied_index = loaded.applied_index
         self.alarms = loaded.alarms
         self.accounts.restore(loaded.accounts)
-        attached = ((record.key, record.lease) for record in space.live.values() if record.lease)
+        attached = ((record.key, record.lease) for record in self.space.live.values() if record.lease)
         self.leases.restore(loaded.leases, attached)
-        self.watches.reset(space)
+        self.watches.reset(self.space)
+        return replaced
 
     def restore(self, chunks: Iterable[bytes]) -> None:
         self.become(self.load(chunks))

@@ -15,6 +15,7 @@ from sortedcontainers import SortedList
 
 from etcd_raft.store.mvcc.record import LENGTH, Chunk, KeyRecord, Packer
 from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.sorting import sorted_in_steps
 from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone, kv_size
 
 _MOD: Final = attrgetter("mod")
@@ -242,4 +243,4 @@ class Keyspace:
                 continue
             self.size += record.place & LENGTH
         self.revision = max(self.revision, compacted)
-        self.order = SortedList(live)
+        self.order = SortedList(sorted_in_steps(list(live)))

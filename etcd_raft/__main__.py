@@ -113,7 +113,7 @@ async def _announce(assembly: Assembly, corruption: CorruptionWatch) -> None:
         except EtcdError:
             if node.has_failed:
                 return
-            log.info("waiting for a leader: %d members, this one is %x", len(node.members()), node.member_id)
+            log.info("%s", node.waits_for())
             await assembly.clock.sleep(settings.heartbeat_seconds)
     if settings.checks_at_start and (others := await corruption.differing()):
         names = ", ".join(f"{member.id:x} ({member.name})" for member in others)

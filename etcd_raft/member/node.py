@@ -526,6 +526,14 @@ class RaftNode:
     def applied_index(self) -> int:
         return self._replica.applied_index
 
+    def waits_for(self) -> str:
+        """Why this member cannot answer reads yet, for people."""
+        if (snapshot := self._raw.log.pending_snapshot) is not None:
+            return f"catching up: loading a snapshot up to entry {snapshot.index}"
+        if self.leader_id:
+            return f"catching up: member {self.leader_id:x} leads, entries up to {self.applied_index} are applied here"
+        return f"waiting for a leader: {len(self.members())} members, this one is {self.member_id:x}"
+
     @property
     def stored_bytes(self) -> int:
         return self._replica.snapshot_bytes + self._replica.bytes_since_snapshot

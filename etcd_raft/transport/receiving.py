@@ -113,6 +113,7 @@ class PeerHandler:
     async def _receive(
         self, requests: AsyncIterator[peer_pb2.SnapshotPart], meta: SnapshotMeta, membership: bytes
     ) -> None:
+        log.info("catching up: receiving a snapshot up to entry %d", meta.index)
         writer = await asyncio.to_thread(self._sink.create_snapshot, meta, membership, "received")
         try:
             async for part in requests:

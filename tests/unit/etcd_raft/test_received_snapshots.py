@@ -66,3 +66,14 @@ async def test_another_thread_frees_the_files_of_the_old_state(tmp_path: Path) -
         await give_snapshot(crew, crew.follower().member_id)
         await until(lambda: freed_by)
     assert freed_by != [threading.current_thread()]
+
+
+async def test_a_member_says_what_it_waits_for() -> None:
+    async with Crew(3) as crew:
+        follower = crew.follower()
+        assert follower.waits_for().startswith(f"catching up: member {crew.leader.member_id:x} leads")
+        follower._replica.state_machine = StoreMachine()
+        await give_snapshot(crew, follower.member_id)
+        assert follower.waits_for().startswith("catching up: loading a snapshot")
+        await crew.pass_time(3.0)
+        assert follower.waits_for().startswith("waiting for a leader")

@@ -17,7 +17,7 @@ from component_base.tallies import Counter, Durations
 from etcd_raft.member import changes
 from etcd_raft.member.contact import Contact, Reach
 from etcd_raft.member.logdisk import DISK_BUCKETS, LogDisk, StoppedError
-from etcd_raft.member.proposals import Proposals
+from etcd_raft.member.proposals import Proposals, Sleeper
 from etcd_raft.member.reads import LeaderLease, ReadRounds
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.roster import MemberWords, encode_words, member_id
@@ -332,17 +332,15 @@ class RaftNode:
     # -- Proposals
 
     def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
-        self._check_proposal(data)
-        self._proposals.begin(data, waiter, is_patient)
-
-    async def propose(self, data: bytes) -> object:
-        self._check_proposal(data)
-        return await self._proposals.propose(data)
-
-    def _check_proposal(self, data: bytes) -> None:
         self._check_running()
         if len(data) > self._options.max_request_bytes:
             raise EtcdError(Code.INVALID_ARGUMENT, "etcdserver: request is too large")
+        self._proposals.begin(data, waiter, is_patient)
+
+    async def propose(self, data: bytes) -> object:
+        sleeper = Sleeper()
+        self.begin(data, sleeper)
+        return await sleeper.future
 
     def _check_running(self) -> None:
         if self._failure:

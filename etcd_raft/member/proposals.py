@@ -28,7 +28,7 @@ FORWARDED_SECONDS = 1.0
 FAILED = Counter("etcd_server_proposals_failed_total", "Proposals that were refused or timed out.")
 
 
-class _Sleeper:
+class Sleeper:
     """A `Waiter` for a task that awaits the result."""
 
     __slots__ = ("future",)
@@ -92,11 +92,6 @@ class Proposals:
         """
         self._queue.append((self._admit(waiter, is_patient), data))
 
-    async def propose(self, data: bytes) -> object:
-        sleeper = _Sleeper()
-        self.begin(data, sleeper)
-        return await sleeper.future
-
     def forward(self, entries: Iterable[tuple[bytes, EntryKind]]) -> None:
         """Requests that other members sent to us as the leader; nobody here waits for them."""
         if not self._forwarded:
@@ -107,7 +102,7 @@ class Proposals:
         self, change: ChangeKind, member: int, peer_urls: tuple[str, ...] = (), kind: EntryKind = EntryKind.MEMBERSHIP
     ) -> None:
         """Proposes a change of the membership, or of a member's addresses. Raises Refusal."""
-        sleeper = _Sleeper()
+        sleeper = Sleeper()
         request = self._admit(sleeper)
         words = MemberWords(self._replica.member_id, request, "", peer_urls, ())
         self._changes.append((request, Change(change, member, encode_words(words)), kind))

@@ -167,10 +167,7 @@ class Assembly:
         return Replica(config, self.rng, self.storage, origin.restart, self.machine)
 
     async def listen(
-        self,
-        client_services: Sequence[RpcService],
-        alarms: Callable[[], Sequence[str]] = lambda: (),
-        has_users: Callable[[], bool] = lambda: False,
+        self, client_services: Sequence[RpcService], alarms: Callable[[], Sequence[str]], has_users: Callable[[], bool]
     ) -> None:
         """Starts to answer on the sockets that `bind` has opened."""
         settings, clients = self.settings, self._clients

@@ -196,13 +196,13 @@ class RaftNode:
 
     async def _work(self, ready: Ready) -> None:
         if ready.must_sync:
-            self._transport.send(ready.messages)
+            self._send(ready.messages)
             await self._persist_and_apply(ready)
         else:
             self._apply(ready)
             await self._answers_leave()  # clients wait for the answers; news about the commit index can wait
-            self._transport.send(ready.messages)
-        self._transport.send(ready.messages_after_persist)
+            self._send(ready.messages)
+        self._send(ready.messages_after_persist)
         self._replica.finish(ready)
         self._confirm(ready.read_states)
         self._dispatch()
@@ -253,6 +253,10 @@ class RaftNode:
             raise
         self._answer(answers)
 
+    def _send(self, messages: Sequence[Message]) -> None:
+        if messages:
+            self._transport.send(messages)
+
     async def _persisted(self, ready: Ready) -> None:
         disk = self._disk
         if disk.is_waited_for:
@@ -282,7 +286,7 @@ class RaftNode:
 
     def _dispatch(self) -> None:
         """Sends messages that need not wait for the present Ready, and passes on confirmed reads."""
-        self._transport.send(self._raw.take_messages())
+        self._send(self._raw.take_messages())
         self._confirm(self._raw.take_read_states())
         self._reads.applied(self._replica.applied_index)
 

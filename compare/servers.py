@@ -13,7 +13,7 @@ from tests.integration.cluster_parts import MASTERS, Certificates
 
 NAMESPACE = "compare"
 #: On in 1.37 and here, but not by default in 1.36.
-GATES = "--feature-gates=MaxUnavailableStatefulSet=true"
+GATES = "--feature-gates=MaxUnavailableStatefulSet=true,ClusterTrustBundle=true,ClusterTrustBundleProjection=true"
 PROGRAMS = ("kube-apiserver", "kube-controller-manager", "etcd")
 
 

@@ -330,6 +330,7 @@ class Writer:
                 is_apply = write.patched and write.manage is None
                 if subresource == "status" or (is_apply and bare(new) == bare(old)):
                     # The way through another version must not change the spec, such as an autoscaler's metrics.
+                    # Custom kinds have no `conversions` here: as upstream, they lose what that version lacks.
                     new = info.convert(new, info.storage_api_version)
                     take(new, entry.copy(), "spec")
             written = await self._replace(info, entry, new, write)

@@ -308,3 +308,20 @@ def test_an_object_that_cannot_be_converted_hinders_no_list_of_another_namespace
     rest = api.get(new, params={"continue": first.json()["metadata"]["continue"]})
     pages = [[one["metadata"]["name"] for one in page.json()["items"]] for page in (first, rest, deleted, api.get(new))]
     assert pages == [["a"], ["b"], ["a", "b"], []]
+
+
+@pytest.mark.parametrize("has_webhook", [True, False])
+def test_a_status_written_in_another_version_drops_what_that_version_lacks(
+    api: httpx.Client, namespace: str, hook: ConversionWebhook, has_webhook: bool
+) -> None:
+    """As upstream; built-in kinds keep their spec."""
+    made = converted(hook)
+    fields = {name: {"type": "string"} for name in ("cron", "color", "size")}
+    made["spec"]["versions"][0] = version("v1", storage=True, spec={"type": "object", "properties": fields})
+    if not has_webhook:
+        del made["spec"]["conversion"]
+    group = establish(api, made)
+    old, new = (collection(group, namespace, one) for one in SPECS)
+    assert api.post(old, json=crontab(group, "a", cron="1", color="red", size="s")).json()["spec"]["size"] == "s"
+    assert api.patch(f"{new}/a/status", json={"status": {"replicas": 1}}, headers=MERGE).status_code == 200
+    assert api.get(f"{old}/a").json()["spec"] == {"color": "red"} | ({"cron": "1"} if has_webhook else {})

@@ -32,3 +32,12 @@ def test_metrics_outlive_a_status_and_an_apply_that_changes_nothing(
     answer = api.patch(f"{old}/h{part}", json=body, params=query, headers={"content-type": media}).json()
     assert all(fields.items() <= answer[name].items() for name, fields in change.items())
     assert api.get(f"{new}/h").json()["spec"]["metrics"] == metrics
+
+
+def test_an_event_which_has_no_spec_is_applied_unchanged_in_its_other_group(api: httpx.Client, namespace: str) -> None:
+    core, other = (f"/{one}/v1/namespaces/{namespace}/events" for one in ("api", "apis/events.k8s.io"))
+    event = {"metadata": {"name": "e"}, "involvedObject": {"namespace": namespace}, "message": "m"}
+    made = api.post(core, json=event).json()
+    body = {"apiVersion": "events.k8s.io/v1", "kind": "Event", "note": "m"}
+    assert api.patch(f"{other}/e?fieldManager=m", json=body, headers={"content-type": APPLY}).json()["note"] == "m"
+    assert api.get(f"{core}/e").json() | {"metadata": made["metadata"]} == made

@@ -124,6 +124,11 @@ def test_alpha_and_beta_kinds_and_fields_are_served_if_they_are_switched_on(star
     assert stable["spec"]["devices"]["requests"][0]["exactly"]["count"] == 1, "the rules of the stable version hold"
     beta = client.get(f"{names.format('resource.k8s.io/v1beta1', 'resourceclaims')}/a").json()
     assert beta["spec"]["devices"]["requests"][0]["count"] == 1, "where this version has it"
+    result = {"request": "r", "driver": "a.b", "pool": "p", "device": "d"}
+    beta["status"] = {"allocation": {"devices": {"results": [result]}}}
+    client.put(names.format("resource.k8s.io/v1beta1", "resourceclaims/a/status"), json=beta).raise_for_status()
+    written = client.get(names.format("resource.k8s.io/v1", "resourceclaims/a")).json()
+    assert (written["spec"], written["status"]) == (stable["spec"], beta["status"])
     registration = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolic{}"
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": ["CREATE"], "resources": ["resourceclaims"]}
     said = {"expression": "false", "messageExpression": "'asked as ' + request.resource.version"}

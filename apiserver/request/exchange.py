@@ -206,6 +206,11 @@ class Exchange:
     async def answer_object(self, status: int, obj: Any, extra: Iterable[Header] = ()) -> None:
         await self.answer_json(status, orjson.dumps(obj), extra)
 
+    def check_single(self) -> None:
+        """Raises StatusError 406 if the client wants a list. As upstream, a write is done before this is checked."""
+        if self.representation.transform == "PartialObjectMetadataList":
+            raise StatusError(406, "NotAcceptable", "this is a single object: ask for PartialObjectMetadata")
+
     async def answer_no_page(self) -> None:
         """Answers 404 for paths outside the API; clients print a sentence of their own for it."""
         await self.answer(404, NO_PAGE, TEXT, [(b"x-content-type-options", b"nosniff")])

@@ -38,12 +38,11 @@ def https_probe(port: int) -> Probe:
 
 async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     exchange.choose(listed=not exchange.target.name)
-    renderer = core.renderer(exchange, info)
     name = exchange.target.name
     if exchange.target.verb == "get":
         if name not in core.components:
             raise errors.not_found("componentstatus", "", name)
-        await exchange.answer_json(200, renderer.object(await _entry(info, name, core.components[name])))
+        await exchange.answer_json(200, core.rendered(exchange, info, await _entry(info, name, core.components[name])))
         return
     list_options(exchange, lambda: None)
     labels, fields = read_selectors(exchange.query)

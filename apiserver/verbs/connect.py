@@ -55,6 +55,7 @@ async def answer(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     if kind.kind not in _ABOUT_THE_ASKER:
         managed.recorder(exchange, core.clock)(kind, body, None, subresource)
     result = await core.answerers[info.plural, subresource](call_of(exchange, info), body)
+    exchange.check_single()
     await exchange.answer_object(201, result)
 
 

@@ -59,6 +59,10 @@ class Core:
         shown = info.strategy.without_heartbeats if NO_HEARTBEATS.items() <= exchange.query.items() else None
         return Renderer(info, exchange.representation, include, self.clock, shown)
 
+    def rendered(self, exchange: Exchange, info: ResourceInfo, entry: CacheEntry) -> bytes:
+        exchange.check_single()
+        return self.renderer(exchange, info).object(entry)
+
 
 def write_of(exchange: Exchange) -> Write:
     """Raises StatusError 422 for invalid options."""

@@ -20,4 +20,4 @@ async def create(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     write.manage = managed.recorder(exchange, core.clock)
     entry = await core.writer.create(info, obj, write)
     await write.turn
-    await exchange.answer_json(201, core.renderer(exchange, info).object(entry))
+    await exchange.answer_json(201, core.rendered(exchange, info, entry))

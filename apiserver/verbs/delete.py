@@ -38,7 +38,7 @@ async def delete(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     written = await core.writer.delete(info, target.namespace, target.name, options, write)
     if not written.removed or info.strategy.returned_when_deleted:
         status = 202 if not written.removed and options.orphan_dependents is False else 200
-        await exchange.answer_json(status, core.renderer(exchange, info).object(written.entry))
+        await exchange.answer_json(status, core.rendered(exchange, info, written.entry))
         return
     await _succeed(exchange, info, uid=written.entry.shared()["metadata"].get("uid", ""))
 

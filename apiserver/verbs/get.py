@@ -12,9 +12,7 @@ from apiserver.verbs.core import Core
 async def get(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     shape = exchange.choose()
     entry = await read(core, exchange, info)
-    if shape.transform == "PartialObjectMetadataList":
-        raise errors.StatusError(406, "NotAcceptable", "this is a single object: ask for PartialObjectMetadata")
-    await exchange.answer_json(200, served(info, entry) if shape.plain else core.renderer(exchange, info).object(entry))
+    await exchange.answer_json(200, served(info, entry) if shape.plain else core.rendered(exchange, info, entry))
 
 
 async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> CacheEntry:

@@ -58,7 +58,7 @@ async def patch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     create = partial(may, core, exchange, "create") if media == APPLY and not target.subresource else None
     written = await core.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
     await write.turn
-    await exchange.answer_json(201 if written.created else 200, core.renderer(exchange, info).object(written.entry))
+    await exchange.answer_json(201 if written.created else 200, core.rendered(exchange, info, written.entry))
 
 
 @dataclass(frozen=True, slots=True)

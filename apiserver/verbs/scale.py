@@ -38,7 +38,7 @@ async def handle(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
                 raise errors.internal(f"the spec replicas field {quote(paths.spec)} does not exist")
             scale = scale_of(info, obj)
             if exchange.representation.transform:
-                await exchange.answer_json(200, core.renderer(exchange, kind).object(virtual(scale)))
+                await exchange.answer_json(200, core.rendered(exchange, kind, virtual(scale)))
             else:
                 await exchange.answer_object(200, scale)
         case "update":
@@ -103,6 +103,7 @@ async def _write(
 
     write.seen_as = SeenAs("scale", ("autoscaling", "v1", "Scale"), functools.partial(scale_of, info), take)
     written = await core.writer.update(info, target.namespace, target.name, change, write)
+    exchange.check_single()
     await exchange.answer_object(200, scale_of(info, written.entry.shared()))
 
 

@@ -35,4 +35,4 @@ async def update(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     create = partial(may, core, exchange, "create") if creates else None
     written = await core.writer.update(info, target.namespace, target.name, change, write, target.subresource, create)
     await write.turn
-    await exchange.answer_json(201 if written.created else 200, core.renderer(exchange, info).object(written.entry))
+    await exchange.answer_json(201 if written.created else 200, core.rendered(exchange, info, written.entry))

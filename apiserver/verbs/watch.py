@@ -67,7 +67,8 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         entries = list(cache.whole(namespace) if chosen.hint is None else cache.hinted(namespace, "", chosen.hint))
     at = cache.at(core.feed.revision)
     after = revision if revision and not initial and revision > at else 0
-    watcher = Watcher(core.feed.beat, exchange.sink if packed is None else None)
+    is_direct = packed is None and shape.transform != "PartialObjectMetadataList"
+    watcher = Watcher(core.feed.beat, exchange.sink if is_direct else None)
     view = (namespace, after, *chosen.texts, *renderer.view)
 
     def sees(entry: CacheEntry) -> bool:
@@ -150,6 +151,8 @@ class WatchStream:
             if initial_at is not None and self.bookmarks:
                 await self._send(self._bookmark(initial_at, initial_end=True))
             await self._follow()
+        except errors.StatusError:
+            pass  # as upstream, a watch ends without a word at an event that cannot have the requested form
         finally:
             listening.cancel()
         await exchange.send({"type": "http.response.body", "body": b"" if self.packed is None else self.packed.end()})
@@ -160,6 +163,7 @@ class WatchStream:
 
     async def _send(self, data: bytes) -> None:
         """Raises TimeoutError when the client does not read: the connection ends, and what waits for it is freed."""
+        self.exchange.check_single()
         if self.packed is not None and data:
             data = self.packed.add(data)
         if self.exchange.push(data):

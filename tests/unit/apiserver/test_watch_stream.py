@@ -54,7 +54,7 @@ async def test_a_quiet_watch_has_few_bookmarks_and_ends_in_time(early: float, ti
         return True
 
     core: Any = SimpleNamespace(clock=clock, feed=SimpleNamespace(revision=7))
-    exchange: Any = SimpleNamespace(is_paused=False, push=push)
+    exchange: Any = SimpleNamespace(is_paused=False, check_single=lambda: None, push=push)
     renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark")
     cache: Any = SimpleNamespace(at=lambda revision: revision)
     began = clock.monotonic()
@@ -85,7 +85,7 @@ async def test_a_bookmark_overtakes_no_event_of_a_slow_client() -> None:
 
     watcher = Waited()
     core: Any = SimpleNamespace(clock=clock, feed=feed)
-    exchange: Any = SimpleNamespace(is_paused=True, push=lambda data: False, send=send)
+    exchange: Any = SimpleNamespace(is_paused=True, check_single=lambda: None, push=lambda data: False, send=send)
     renderer: Any = SimpleNamespace(bookmark=lambda revision, initial, first: b"bookmark-%d " % revision)
     cache: Any = SimpleNamespace(at=lambda revision: revision)
     await WatchStream(core, exchange, cache, watcher, renderer, 30.0, True)._follow()

@@ -10,18 +10,23 @@ from pathlib import Path
 from component_base.linux import process_descriptor
 
 
+def text_of(path: Path) -> str:
+    """Stripped; empty if it cannot be read: files of /proc and /sys come and go."""
+    try:
+        return path.read_text().strip()
+    except OSError:
+        return ""
+
+
 def birth(pid: int) -> str:
     """When the process began, in ticks since the host's start; "" if it has ended.
 
     Together with the id this names one process, whatever program it changes to. Its command line would not do: it is
     empty for a moment while the program changes.
     """
-    try:
-        # The name stands in brackets and may have spaces; the state is the first word after it.
-        words = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-    except OSError:
-        return ""
-    return "" if words[0] == "Z" else words[19]
+    # The name stands in brackets and may have spaces; the state is the first word after it.
+    words = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    return "" if not words or words[0] == "Z" else words[19]
 
 
 def cpu_seconds(pid: int) -> float:

@@ -12,6 +12,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, ExtensionOID
 
 from component_base import issuers
 from component_base.clock import SystemClock
+from component_base.linux import memory_file
 
 #: OpenSSL's numbers, which readers of the errors know.
 EXPIRED, UNKNOWN, PURPOSE, HOSTNAME = 10, 20, 26, 62
@@ -124,3 +125,9 @@ def _is_for(certificate: x509.Certificate, name: str) -> bool:
     first, _, rest = host.partition(".")
     accepted = {host, f"*.{rest}"} if first and rest else {host}
     return bool(host) and any(one.lower() in accepted for one in names.get_values_for_type(x509.DNSName))
+
+
+def load_pair(context: ssl.SSLContext, pem: bytes) -> None:
+    """Loads a certificate and its key, which touch no disk. Raises SSLError."""
+    with open(memory_file(pem), "rb") as file:
+        context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")

@@ -21,7 +21,6 @@ from apimachinery import Obj
 from component_base import server_trust
 from component_base.hosts import authority
 from component_base.lazy import lazily
-from component_base.linux import memory_file
 
 if TYPE_CHECKING:
     import yaml
@@ -138,7 +137,12 @@ class KubeConfig:
         context.minimum_version = ssl.TLSVersion.TLSv1_2
         context.set_alpn_protocols(protocols)
         if self.client_certificate is not None and self.client_key is not None:
-            _load_pair(context, self.client_certificate, self.client_key)
+            try:
+                server_trust.load_pair(context, self.client_key + b"\n" + self.client_certificate)
+            except ssl.SSLError as error:
+                raise KubeConfigError(
+                    f"the client certificate and its key do not fit together: {error.reason}"
+                ) from error
         return context
 
 
@@ -167,16 +171,6 @@ def _data(entry: Mapping[str, Any], key: str, path: Path) -> bytes | None:
 def _file(entry: Mapping[str, Any], key: str, path: Path) -> Path | None:
     name = entry.get(key)
     return path.parent / str(name) if name else None
-
-
-def _load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
-    descriptor = memory_file(key + b"\n" + certificate)
-    try:
-        context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-    except ssl.SSLError as error:
-        raise KubeConfigError(f"the client certificate and its key do not fit together: {error.reason}") from error
-    finally:
-        os.close(descriptor)
 
 
 class TokenSource:

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 
+from component_base.processes import text_of
+
 
 @dataclass(frozen=True, slots=True)
 class Machine:
@@ -40,29 +42,22 @@ _ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64", "armv7l": "arm", "i686"
 
 
 def read_machine(proc: Path = Path("/proc"), etc: Path = Path("/etc"), sys: Path = Path("/sys")) -> Machine:
-    release = _fields(_text(etc / "os-release"), "=")
-    memory = _fields(_text(proc / "meminfo"), ":")
+    release = _fields(text_of(etc / "os-release"), "=")
+    memory = _fields(text_of(proc / "meminfo"), ":")
     return Machine(
         cpus=len(os.sched_getaffinity(0)) if proc == Path("/proc") else 1,
         memory_bytes=_kib(memory.get("MemTotal", "0")),
         kernel=platform.release(),
         os_image=release.get("PRETTY_NAME", "Linux").strip('"'),
-        machine_id=_text(etc / "machine-id"),
-        system_uuid=_text(sys / "class/dmi/id/product_uuid") or _text(etc / "machine-id"),
-        boot_id=_text(proc / "sys/kernel/random/boot_id"),
+        machine_id=text_of(etc / "machine-id"),
+        system_uuid=text_of(sys / "class/dmi/id/product_uuid") or text_of(etc / "machine-id"),
+        boot_id=text_of(proc / "sys/kernel/random/boot_id"),
         architecture=_ARCHITECTURES.get(platform.machine(), platform.machine()),
         swap_bytes=_kib(memory.get("SwapTotal", "0")),
         huge_pages=_huge_pages(sys / "kernel/mm/hugepages"),
-        apparmor=_text(sys / "module/apparmor/parameters/enabled").startswith("Y"),
-        in_user_namespace=_text(proc / "self/uid_map").split() not in ([], ["0", "0", str(2**32 - 1)]),
+        apparmor=text_of(sys / "module/apparmor/parameters/enabled").startswith("Y"),
+        in_user_namespace=text_of(proc / "self/uid_map").split() not in ([], ["0", "0", str(2**32 - 1)]),
     )
-
-
-def _text(path: Path) -> str:
-    try:
-        return path.read_text().strip()
-    except OSError:
-        return ""
 
 
 def _fields(text: str, separator: str) -> dict[str, str]:
@@ -80,7 +75,7 @@ def _huge_pages(folder: Path) -> tuple[tuple[str, int], ...]:
     for entry in sorted(folder.iterdir()) if folder.is_dir() else ():
         kib = int(entry.name.removeprefix("hugepages-").removesuffix("kB"))
         name = f"{kib // (1 << 20)}Gi" if kib >= 1 << 20 else f"{kib // 1024}Mi" if kib >= 1024 else f"{kib}Ki"
-        found.append((name, int(_text(entry / "nr_hugepages") or 0) * kib * 1024))
+        found.append((name, int(text_of(entry / "nr_hugepages") or 0) * kib * 1024))
     return tuple(found)
 
 
@@ -92,7 +87,7 @@ class MemoryUse:
 
 
 def memory_use() -> MemoryUse:
-    fields = _fields(_text(Path("/proc/meminfo")), ":")
+    fields = _fields(text_of(Path("/proc/meminfo")), ":")
     return MemoryUse(_kib(fields.get("MemAvailable", "0")), _kib(fields.get("AnonPages", "0")))
 
 
@@ -105,8 +100,8 @@ class ProcessUse:
 
 def process_use(pid: int) -> ProcessUse | None:
     """None if there is no such process."""
-    own = _text(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
-    boot = next((line for line in _text(Path("/proc/stat")).splitlines() if line.startswith("btime ")), "")
+    own = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
+    boot = next((line for line in text_of(Path("/proc/stat")).splitlines() if line.startswith("btime ")), "")
     if not own or not boot:
         return None
     tick = os.sysconf("SC_CLK_TCK")
@@ -140,6 +135,6 @@ def _existing(folder: Path) -> Path:
 
 def process_count() -> tuple[int, int]:
     """(running tasks, the kernel's maximum)."""
-    running = int(_text(Path("/proc/loadavg")).split()[3].partition("/")[2] or 0)
-    limits = [int(_text(Path("/proc/sys/kernel", name)) or 0) for name in ("pid_max", "threads-max")]
+    running = int(text_of(Path("/proc/loadavg")).split()[3].partition("/")[2] or 0)
+    limits = [int(text_of(Path("/proc/sys/kernel", name)) or 0) for name in ("pid_max", "threads-max")]
     return running, min(limits)

@@ -2,7 +2,6 @@
 
 import asyncio
 import base64
-import os
 import ssl
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
@@ -14,7 +13,7 @@ from cryptography.x509.oid import NameOID
 
 from apimachinery.names import dns1123_subdomain
 from component_base.foreign_keys import load_key, signs
-from component_base.linux import memory_file
+from component_base.server_trust import load_pair
 from controller_manager.views import Secret
 
 _ENCODING = serialization.Encoding.PEM
@@ -95,18 +94,10 @@ def _checked(certificate: str, private_key: str) -> str:
         raise ValueError("tls.key does not belong to the first certificate of tls.crt")
     plain = key.private_bytes(_ENCODING, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
     pem = b"".join(one.public_bytes(_ENCODING) for one in chain) + plain
-    _load(pem)
+    try:  # as a server would: OpenSSL refuses keys that are too short, for example
+        load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), pem)
+    except ssl.SSLError as error:
+        raise ValueError(f"OpenSSL refuses it: {error.reason}") from error
     if not signs(key):
         raise ValueError("tls.key makes no valid signatures")
     return pem.decode()
-
-
-def _load(pem: bytes) -> None:
-    """As a server would, from memory: OpenSSL refuses keys that are too short, for example."""
-    descriptor = memory_file(pem)
-    try:
-        ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(f"/proc/self/fd/{descriptor}")
-    except ssl.SSLError as error:
-        raise ValueError(f"OpenSSL refuses it: {error.reason}") from error
-    finally:
-        os.close(descriptor)

@@ -12,6 +12,7 @@ import msgspec
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.processes import text_of
 from component_base.tasks import wait_at_most
 from component_base.troubles import Troubles
 from kube_proxy.nft import ChangeTable, Nft, NftError, TableWriter
@@ -122,7 +123,7 @@ class PolicyService:
                 watches = [group.create_task(one.run()) for one in (namespaces, pods)]
                 await wait_synced([namespaces, pods])
                 draft = self._prepare(namespaces, pods)
-                if not _filters_bridges():
+                if text_of(BRIDGE_SWITCH) != "1":
                     log.error("NetworkPolicies do not hold between pods of this node, since %s is not 1", BRIDGE_SWITCH)
                 await self._keep(draft)
                 for watch in watches:
@@ -216,10 +217,3 @@ class PolicyService:
             for other in pods.indexed("address", address):
                 self._on_pod(pods, None, other)
         self._changed.set()
-
-
-def _filters_bridges() -> bool:
-    try:
-        return BRIDGE_SWITCH.read_text().strip() == "1"
-    except OSError:
-        return False

@@ -13,6 +13,7 @@ import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from component_base.processes import text_of
 from kubelet.containers.resources import MAX_SHARES, MIN_SHARES, PERIOD, PodCgroup, qos_class
 from kubelet.pod import Pod
 
@@ -192,10 +193,7 @@ class CgroupTree:
 
 def read_lines(file: Path) -> list[str]:
     """Empty if the file is gone, with its process or cgroup."""
-    try:
-        return file.read_text().splitlines()
-    except OSError:
-        return []
+    return text_of(file).splitlines()
 
 
 def read_pairs(file: Path) -> dict[str, int]:

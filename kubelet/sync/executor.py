@@ -4,11 +4,12 @@ import logging
 from dataclasses import dataclass, field, replace
 
 from apimachinery.errors import StatusError
+from component_base.processes import text_of
 from kubelet import metrics
 from kubelet.backoff import Backoff
 from kubelet.containers.cgroups import pod_cgroup_path
 from kubelet.containers.config import log_directory, sandbox_config
-from kubelet.containers.dns import Resolver, host_name_and_domain, parse_resolv_conf, pod_resolver
+from kubelet.containers.dns import host_name_and_domain, parse_resolv_conf, pod_resolver
 from kubelet.containers.facts import ConfigError
 from kubelet.containers.user_ranges import own_users
 from kubelet.cri.client import RuntimeFailure
@@ -171,10 +172,7 @@ class Executor:
     def sandbox_config(self, pod: Pod, attempt: int) -> cri.PodSandboxConfig:
         settings = self._parts.settings
         hostname, _ = host_name_and_domain(pod, settings.cluster_domain)
-        try:
-            host = parse_resolv_conf(settings.resolv_conf.read_text())
-        except OSError:
-            host = Resolver()
+        host = parse_resolv_conf(text_of(settings.resolv_conf))
         return sandbox_config(
             pod,
             attempt=attempt,

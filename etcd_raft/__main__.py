@@ -8,6 +8,7 @@ import gc
 import logging
 import math
 import sys
+import time
 from functools import partial
 
 from component_base import COMPILED, flags, logs
@@ -46,7 +47,7 @@ def _tokens(settings: StoreSettings, machine: StoreMachine, clock: Clock, rng: R
 async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
     clock, rng = SystemClock(), system_rng()
     shelf = DiskShelf(settings.data_dir / "member" / "snap")
-    machine = StoreMachine(lambda: Recent(shelf))
+    machine = StoreMachine(lambda: Recent(shelf), pause=partial(time.sleep, 1e-5))
     ended: list[Exception] = []
     assembly = Assembly(settings, clock, rng, machine)
     try:

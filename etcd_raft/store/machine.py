@@ -18,6 +18,7 @@ from etcd_raft.store.mvcc import transaction
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Reply
 from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.sorting import Pause
 from etcd_raft.store.mvcc.swap import swap
 from etcd_raft.store.mvcc.watching import WatchTable
 from etcd_raft.store.refusals import refused
@@ -41,9 +42,9 @@ _CHANGES: Final = frozenset(
 class StoreMachine:
     """The log applies entries to it, and the gRPC services read from it."""
 
-    def __init__(self, recent: Callable[[], Recent | None] = lambda: None) -> None:
+    def __init__(self, recent: Callable[[], Recent | None] = lambda: None, pause: Pause = tuple) -> None:
         """`recent` is called for each key space, which then keeps only its newest values in memory."""
-        self._recent = recent
+        self._recent, self._pause = recent, pause
         self.space = Keyspace(recent())
         self.leases = LeaseTable()
         self.watches = WatchTable(self.space)
@@ -107,7 +108,7 @@ class StoreMachine:
 
     def load(self, chunks: Iterable[bytes]) -> SavedState:
         """Raises ValueError if the data are not a snapshot of this store."""
-        return saved_state.load(chunks, self._recent())
+        return saved_state.load(chunks, self._recent(), self._pause)
 
     def become(self, loaded: object) -> object:
         assert isinstance(loaded, SavedState)

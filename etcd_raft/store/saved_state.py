@@ -11,6 +11,7 @@ from etcd_raft.store.lease.table import LeaseRow
 from etcd_raft.store.mvcc import dump, loading
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.sorting import Pause
 
 _FORMAT: Final = 2
 #: Format 3 has some records as the requests that wrote them.
@@ -44,11 +45,12 @@ def save(
     return dump.dump(space, msgspec.msgpack.encode(_Meta(_FORMAT, applied_index, leases, sorted(alarms), accounts)))
 
 
-def load(chunks: Iterable[bytes], recent: Recent | None = None) -> SavedState:
+def load(chunks: Iterable[bytes], recent: Recent | None = None, pause: Pause = tuple) -> SavedState:
     """Raises ValueError if the data are not a snapshot of this store."""
     stream = loading.items(chunks)
     buffer, start, end = next(stream)
     meta = msgspec.msgpack.decode(buffer[start:end], type=_Meta)
     if meta.format not in _READABLE:
         raise ValueError(f"the snapshot has format {meta.format}; this version reads format {_READABLE[-1]}")
-    return SavedState(loading.load(stream, recent), meta.applied_index, meta.leases, set(meta.alarms), meta.accounts)
+    space = loading.load(stream, recent, pause)
+    return SavedState(space, meta.applied_index, meta.leases, set(meta.alarms), meta.accounts)

@@ -15,7 +15,7 @@ from sortedcontainers import SortedList
 
 from etcd_raft.store.mvcc.record import LENGTH, Chunk, KeyRecord, Packer
 from etcd_raft.store.mvcc.shelving import Recent
-from etcd_raft.store.mvcc.sorting import sorted_in_steps
+from etcd_raft.store.mvcc.sorting import Pause, sorted_in_steps
 from etcd_raft.store.mvcc.wire import encode_kv, encode_tombstone, kv_size
 
 _MOD: Final = attrgetter("mod")
@@ -215,7 +215,7 @@ class Keyspace:
 
     # -- Restoring
 
-    def restore(self, compacted: int, base: Iterable[KeyRecord], history: Iterable[KeyRecord]) -> None:
+    def restore(self, compacted: int, base: Iterable[KeyRecord], history: Iterable[KeyRecord], pause: Pause = tuple) -> None:
         """Fills an empty key space with the records at the revision `compacted` that are older than it, and all changes
         from there on. Raises ValueError if a revision is missing.
         """
@@ -243,4 +243,4 @@ class Keyspace:
                 continue
             self.size += record.place & LENGTH
         self.revision = max(self.revision, compacted)
-        self.order = SortedList(sorted_in_steps(list(live)))
+        self.order = SortedList(sorted_in_steps(list(live), pause=pause))

@@ -9,6 +9,7 @@ from etcd_raft.store.mvcc.dump import HEADER, LENGTH
 from etcd_raft.store.mvcc.keyspace import Keyspace
 from etcd_raft.store.mvcc.record import Chunk, KeyRecord
 from etcd_raft.store.mvcc.shelving import Recent
+from etcd_raft.store.mvcc.sorting import Pause
 from etcd_raft.store.mvcc.wire import FIELD_2, key_of_plain, kv_size
 
 #: Format 3 has put requests as they were received, followed by create revision, mod revision and version of the key.
@@ -35,13 +36,13 @@ def items(chunks: Iterable[bytes]) -> Iterator[Item]:
         raise ValueError(f"the snapshot ends in the middle of an item: {len(buffer)} bytes are left")
 
 
-def load(stream: Iterator[Item], recent: Recent | None = None) -> Keyspace:
+def load(stream: Iterator[Item], recent: Recent | None = None, pause: Pause = tuple) -> Keyspace:
     """Reads `stream` (of `items`, after the title) up to the end of the history."""
     buffer, start, _ = next(stream)
     compacted, revision = HEADER.unpack_from(buffer, start)
     space = Keyspace(recent)
     records = _records(stream, recent)
-    space.restore(compacted, _part(records), _part(records))
+    space.restore(compacted, _part(records), _part(records), pause)
     if space.revision != revision:
         raise ValueError(f"the snapshot's history ends at revision {space.revision}, not at {revision}")
     return space

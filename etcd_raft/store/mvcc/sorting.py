@@ -1,11 +1,20 @@
 """Sorts beside an event loop. One call of `sorted` keeps the interpreter lock to its end, as would compiled code."""
 
 from bisect import bisect_right
+from collections.abc import Callable
+
+#: Lets other threads run. Without it, an event loop waits 5 ms for the lock after each TLS record that it reads.
+Pause = Callable[[], object]
 
 
-def sorted_in_steps(keys: list[bytes], step: int = 4096) -> list[bytes]:
+def sorted_in_steps(keys: list[bytes], step: int = 4096, pause: Pause = tuple) -> list[bytes]:
     """Sorts runs of `step` keys, then merges them range by range. A sample tells where the ranges end."""
-    runs = [sorted(keys[start : start + step]) for start in range(0, len(keys), step)]
+
+    def one_step(some: list[bytes]) -> list[bytes]:
+        pause()
+        return sorted(some)
+
+    runs = [one_step(keys[start : start + step]) for start in range(0, len(keys), step)]
     sample = sorted([key for run in runs for key in run[::-64]], reverse=True)
     result: list[bytes] = []
     for last in reversed(sample[:: step // 64]):
@@ -14,5 +23,5 @@ def sorted_in_steps(keys: list[bytes], step: int = 4096) -> list[bytes]:
             end = bisect_right(run, last)
             part += run[:end]
             del run[:end]
-        result += sorted(part)
+        result += one_step(part)
     return result

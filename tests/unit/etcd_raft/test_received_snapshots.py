@@ -42,6 +42,14 @@ def test_the_sorted_list_gets_its_keys_in_order() -> None:
     assert 0 < comparisons["sortedcontainers"] < len(keys)
 
 
+def test_loading_lets_other_threads_run_before_each_step_of_sorting() -> None:
+    client = StoreClient()
+    client.put(b"key", b"value")
+    pauses = Counter[str]()
+    StoreMachine(pause=lambda: pauses.update(["made"])).load(client.store.snapshot())
+    assert pauses["made"] == 2  # one run, one range
+
+
 async def give_snapshot(crew: Crew, member: int) -> None:
     """One of an empty store, with an entry that the member has missed."""
     leader, follower = crew.leader, crew.wires.nodes[member]

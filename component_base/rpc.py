@@ -111,6 +111,9 @@ class DirectStream(CallContext, Protocol):
     def send(self, response: bytes) -> None:
         """Does nothing after the call has ended. There is no flow control, so use it only for few and small answers."""
 
+    def refuse(self, error: Exception) -> None:
+        """Ends the call as if the handler had raised this."""
+
 
 @runtime_checkable
 class Pushing(Protocol):

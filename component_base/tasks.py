@@ -8,7 +8,6 @@ import logging
 import resource
 import signal
 from collections.abc import Awaitable, Callable, Coroutine
-from concurrent.futures import Future
 from contextlib import suppress
 from typing import Any, TypeVar
 
@@ -65,32 +64,19 @@ def run_service(main: Callable[[asyncio.Event], Awaitable[int | None]]) -> int:
             watched()
 
     try:
-        return _run(shell())
+        with asyncio.Runner(loop_factory=new_loop) as runner:
+            return runner.run(shell())
     except Exception:  # the one place in a process that catches everything
         log.exception("the service ends because of an error it did not expect")
         return 1
 
 
-def _run(work: Coroutine[Any, Any, Result]) -> Result:
-    run: Callable[[Coroutine[Any, Any, Result]], Result] = asyncio.run
+def new_loop() -> asyncio.AbstractEventLoop:
     with suppress(ImportError):  # `skiff.testing` is installed without uvloop, which takes less CPU
         import uvloop
 
-        run = uvloop.run
-    return run(work)
-
-
-async def on_own_loop(work: Callable[[], Awaitable[object]]) -> None:
-    """Runs `work` in a new event loop on another thread. Its error is raised here; a cancellation is passed on."""
-    wanted: Future[None] = Future()
-
-    async def while_wanted() -> None:
-        await first_of(work(), asyncio.wrap_future(wanted))
-
-    try:
-        await asyncio.to_thread(lambda: _run(while_wanted()))
-    finally:
-        wanted.cancel()
+        return uvloop.new_event_loop()
+    return asyncio.new_event_loop()
 
 
 async def first_of(*work: Awaitable[Any]) -> None:

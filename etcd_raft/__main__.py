@@ -78,6 +78,7 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
                 lambda: limits.certificates_name_users and machine.accounts.is_enabled,
             )
             group.create_task(assembly.node.run(), name="node")
+            group.create_task(assembly.watch_thread(), name="the peers' thread")
             group.create_task(_announce(assembly, corruption), name="announce")
             group.create_task(corruption.run(), name="comparing members")
             group.create_task(compact_for_ever(assembly.node, machine, clock, schedule), name="compaction")

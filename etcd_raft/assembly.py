@@ -22,6 +22,7 @@ from etcd_raft.founding import FoundingError, Origin, establish
 from etcd_raft.front.monitoring import Monitoring
 from etcd_raft.front.server.gateway import Gateway
 from etcd_raft.front.settings import StoreSettings
+from etcd_raft.member.logdisk import StoppedError
 from etcd_raft.member.node import NodeOptions, RaftNode
 from etcd_raft.member.replica import Replica
 from etcd_raft.member.snapshotting import SnapshotPolicy
@@ -33,6 +34,7 @@ from etcd_raft.transport.addresses import Address, other_hosts
 from etcd_raft.transport.outgoing import PEER, PeerTransport
 from etcd_raft.transport.questions import PEER_STORE, PeerQuestions
 from etcd_raft.transport.receiving import PeerHandler
+from etcd_raft.transport.thread import PeerThread
 from etcd_raft.wal.filesystem import DiskFileSystem
 from etcd_raft.wal.records import CorruptionError
 
@@ -84,6 +86,7 @@ class Assembly:
         self.node: RaftNode
         self.transport: PeerTransport
         self.questions: PeerQuestions
+        self._thread: PeerThread
         self._lock = -1
         limit = settings.values["max-request-bytes"] + GRPC_OVERHEAD_BYTES
         admits = settings.client_admission.admits
@@ -130,6 +133,7 @@ class Assembly:
             silence_seconds=max(1.0, 3 * settings.election_ticks * settings.heartbeat_seconds),
             elsewhere=partial(other_hosts, settings.peer_hosts_file, settings.advertise_peer_urls),
         )
+        self._thread = PeerThread(self.transport)
         options = NodeOptions(
             tick_seconds=settings.heartbeat_seconds,
             request_seconds=settings.request_seconds,
@@ -172,7 +176,10 @@ class Assembly:
         """Starts to answer on the sockets that `bind` has opened."""
         settings, clients = self.settings, self._clients
         handler = PeerHandler(self.node, self.storage, self.clock)
-        self._peers.offer([RpcService(PEER, handler), RpcService(PEER_STORE, self.questions)])
+        peer_services = [RpcService(PEER, handler), RpcService(PEER_STORE, self.questions)]
+        self._peers.offer(peer_services)
+        if settings.has_peer_thread:
+            self.transport.before_peers = partial(self._start_thread, peer_services)
         await self._peers.start()
         clients.offer(client_services)
         if settings.values["metrics"] == "extensive":
@@ -187,16 +194,25 @@ class Assembly:
         self._monitors.plain = monitoring.answer
         await self._monitors.start()
 
+    def _start_thread(self, services: Sequence[RpcService]) -> None:
+        if not self._peers.is_stopping:
+            self._clients.polling = None  # a loop that polls keeps the interpreter lock from the other one
+            self._thread.start(self._peers, services)
+
+    async def watch_thread(self) -> None:
+        if await self._thread.has_failed():
+            raise StoppedError("the thread for connections between members has failed; the log says why")
+
     async def stop_serving(self) -> None:
         """Stops serving clients first, then peers. Running calls may finish, so the node must still run."""
         await self._clients.stop(0.5)
         await self._peers.stop(0.5)
+        if hasattr(self, "transport"):
+            await self._thread.stop()
 
     async def stop(self) -> None:
         await self.stop_serving()
         await self._monitors.stop(0)
-        if hasattr(self, "transport"):
-            await self.transport.close()
         await asyncio.to_thread(self.storage.close)
         if self._lock >= 0:
             os.close(self._lock)

@@ -10,7 +10,7 @@ from component_base import rpc
 from component_base.distribution import Distribution
 from component_base.http2.connection import Http2Stream
 from component_base.http2.headers import Headers
-from component_base.rpc import Code, RpcError
+from component_base.rpc import Code
 
 if TYPE_CHECKING:
     from component_base.http2.host import ServerConnection
@@ -104,8 +104,8 @@ class ServerCall(Http2Stream):
     def answer(self, response: bytes) -> None:
         self._connection.respond(self, response)
 
-    def refuse(self, error: RpcError) -> None:
-        self._connection.finish(self, error.code, error.message)
+    def refuse(self, error: Exception) -> None:
+        self._connection.fail_call(self, error)
 
     # rpc.DirectStream
 

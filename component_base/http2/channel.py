@@ -40,7 +40,6 @@ from component_base.http2.pings import Keepalive
 from component_base.http2.streaming import Take, responses_of
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.tasks import spawn
-from component_base.unheard import is_unheard
 
 _UNREACHED: Final = "failed to connect to all addresses"
 _REFUSED: Final = "the peer takes no new calls"
@@ -100,10 +99,10 @@ class RequestStream:
     def is_blocked(self) -> bool:
         return bool(self._call.unsent) or self._connection.is_paused
 
-    @property
-    def is_unheard(self) -> bool:
-        """Whether the peer's host acknowledges nothing; see `component_base.unheard`."""
-        return is_unheard(self._connection.transport.get_extra_info("socket"))
+    def copy_socket(self) -> socket.socket | None:
+        """For `unheard.is_unheard`, on any thread. The connection stays open until the copy is closed, too."""
+        found = self._connection.transport.get_extra_info("socket")
+        return None if found is None else found.dup()
 
     async def drained(self) -> None:
         """Returns when the stream accepts more requests, or the call has ended."""
@@ -353,7 +352,7 @@ class Http2Channel:
         self.close_now()
 
     def close_now(self, aborts: bool = False) -> None:
-        """With `aborts`, sockets close without waiting for the peer, so the event loop may end next."""
+        """With `aborts`, sockets close without waiting for the peer, which may have stopped reading."""
         self._is_closed = True
         self.stop_connecting()
         for connection in self._opened:

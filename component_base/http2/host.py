@@ -229,7 +229,7 @@ class ServerConnection(Http2Connection):
             call.is_direct = begin(message, call)
         except Exception as error:  # noqa: BLE001 - the request boundary
             # Only when everything that was read is processed: the end of the request often follows in its own frame.
-            self._loop.call_soon(self._fail, call, error)
+            self._loop.call_soon(self.fail_call, call, error)
         return call.is_direct
 
     def _hand_over(self, call: ServerCall, take: Callable[[bytes], None]) -> None:
@@ -239,11 +239,11 @@ class ServerConnection(Http2Connection):
                 call.method.received += 1
                 take(call.messages.popleft())
         except Exception as error:  # noqa: BLE001 - the request boundary
-            self._fail(call, error)
+            self.fail_call(call, error)
         if call.ended:
             self.finish(call, Code.OK, "")
 
-    def _fail(self, call: ServerCall, error: Exception) -> None:
+    def fail_call(self, call: ServerCall, error: Exception) -> None:
         """Ends a call whose handler has raised an error."""
         if isinstance(error, RpcError):
             self.finish(call, error.code, error.message)
@@ -311,7 +311,7 @@ class ServerConnection(Http2Connection):
             self.finish(call, Code.CANCELLED, "the call was cancelled")
             raise
         except Exception as error:  # noqa: BLE001 - the request boundary
-            self._fail(call, error)
+            self.fail_call(call, error)
 
     async def _serve_stream(self, call: ServerCall, responses: Any) -> None:
         async with aclosing(responses):
@@ -439,6 +439,12 @@ class Http2Host:
             raise OSError(error.errno, reason) from error
         self._listeners.append((listener, None if tls is None else FollowingContext(tls).context))
         return port
+
+    def heir(self, services: Sequence[RpcService]) -> "Http2Host":
+        """A host for another event loop, on the same ports. They stay open when this one stops."""
+        heir = Http2Host(services, self.max_message_bytes, self.keepalive, self.plain, self.admits)
+        heir._listeners = [(listener.dup(), tls) for listener, tls in self._listeners]
+        return heir
 
     def traffic(self) -> tuple[int, int]:
         """Bytes received and sent, over all connections so far."""

@@ -38,7 +38,7 @@ HOT = {
     "etcd_raft/raft": ("core", "following", "leading", "log", "progress", "quorum", "rawnode", "reading", "voting"),
     "etcd_raft/store": ("machine",),
     "etcd_raft/store/mvcc": ("keyspace", "loading", "reading", "shelving", "swap", "transaction", "watching", "wire"),
-    "etcd_raft/transport": ("outgoing", "wire"),
+    "etcd_raft/transport": ("mailbox", "outgoing", "wire"),
     "etcd_raft/wal": ("log", "records"),
     # Interpreted classes cannot extend compiled ones.
     "kubeclient": ("streams",),

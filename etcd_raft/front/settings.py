@@ -59,6 +59,12 @@ class StoreSettings:
     verbosity: int
 
     @property
+    def has_peer_thread(self) -> bool:
+        """Where threads have to share cores, the second one makes small writes slower."""
+        chosen = self.values["peer-thread"]
+        return len(os.sched_getaffinity(0)) >= 4 if chosen == "auto" else bool(chosen == "on")
+
+    @property
     def request_seconds(self) -> float:
         return 5.0 + 2 * self.election_ticks * self.heartbeat_seconds
 
@@ -77,6 +83,7 @@ def flag_set() -> FlagSet:
     flags.strings("listen-metrics-urls", [], "where /metrics, /health, /livez and /readyz are served")
     flags.choice("metrics", "basic", ("basic", "extensive"), "`extensive`: how long calls take, too")
     flags.string("peer-hosts-file", "", "URLs of hosts on which to look for members that have moved; read when needed")
+    flags.choice("peer-thread", "auto", ("auto", "on", "off"), "a second thread talks to peers; auto: from 4 cores on")
     flags.string("initial-cluster", "", "members of the new cluster: name=peer-url,…")
     flags.choice("initial-cluster-state", "new", ("new", "existing"), "found a cluster, or join one after `member add`")
     flags.string("initial-cluster-token", "etcd-cluster", "tells clusters apart whose addresses are the same")

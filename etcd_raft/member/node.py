@@ -41,12 +41,12 @@ FAILED_READS = Counter("etcd_server_read_indexes_failed_total", "Linearizable re
 
 
 class Transport(Reach, Protocol):
-    """Sends messages before it returns, without a guarantee that they arrive.
+    """Sends messages even if the event loop stands still next, without a guarantee that they arrive.
 
     Failures are reported through `Node.peer_unreachable` and `snapshot_sent`.
     """
 
-    def send(self, messages: Iterable[Message]) -> None: ...
+    def send(self, messages: Sequence[Message]) -> None: ...
 
     def set_peers(self, members: Sequence[Member]) -> None:
         """The other members, whenever they change."""

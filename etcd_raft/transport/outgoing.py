@@ -1,4 +1,4 @@
-"""Sends messages to the other members: one stream to each, reopened in the background; snapshots use other threads.
+"""Sends messages to the other members: one stream to each, reopened in the background, and one for each snapshot.
 
 Delivery is not reliable, and Raft does not need it: when a stream breaks, waiting messages are dropped and the core is
 informed. The stream to a peer that is silent for a while is closed, to notice the end of a partition soon.
@@ -6,21 +6,25 @@ informed. The stream to a peer that is silent for a while is closed, to notice t
 
 import asyncio
 import logging
+import math
+import socket
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Protocol
 
 from component_base.clock import Clock
 from component_base.http2.channel import Http2Channel, RequestStream
 from component_base.rpc import ClientTls, RpcError
 from component_base.tallies import Counter, Durations
-from component_base.tasks import on_own_loop, spawn
-from component_base.unheard import UNHEARD_SECONDS
+from component_base.tasks import spawn
+from component_base.unheard import UNHEARD_SECONDS, is_unheard
 from etcd_raft.ports import Member, unavailable
 from etcd_raft.raft.messages import Message, MessageType, SnapshotMeta
 from etcd_raft.transport import wire
 from etcd_raft.transport.addresses import parse_url
+from etcd_raft.transport.mailbox import Mailbox
 from etcd_raft.transport.parts import parts_of
 from etcd_raft.transport.questions import ask
 from etcd_raft.wal.records import CorruptionError
@@ -113,7 +117,7 @@ class _Outbox:
 
 
 class PeerTransport:
-    """Set `listener` before the first `send`: node and transport need each other."""
+    """Set `listener` before the first `send`: node and transport need each other. See `thread` for threads."""
 
     listener: ConnectedNode
 
@@ -136,8 +140,37 @@ class PeerTransport:
         self.silence_seconds = silence_seconds
         self._elsewhere = elsewhere
         self._peers: dict[int, _Peer] = {}
+        self.own_urls: Sequence[str] = ()
+        #: Called before there is a peer, unless a second thread runs; that sets the two mailboxes.
+        self.before_peers: Callable[[], None] = lambda: None
+        self.to_peers: Mailbox | None = None
+        self.to_node: Mailbox | None = None
 
-    def send(self, messages: Iterable[Message]) -> None:
+    def _at_peers(self, work: Callable[[], None]) -> None:
+        if self.to_peers is None:
+            work()
+        else:
+            self.to_peers.post(work)
+
+    def at_node(self, work: Callable[[], None]) -> None:
+        if self.to_node is None:
+            work()
+        else:
+            self.to_node.post(work, waits=True)
+
+    def send(self, messages: Sequence[Message]) -> None:
+        if self.to_peers is None:
+            self._send(messages)
+        elif self.to_peers.has_room():
+            size = sum([len(entry.data) for message in messages for entry in message.entries])
+            self.to_peers.post(partial(self._send, tuple(messages)), size)
+        else:
+            for message in messages:
+                self.listener.peer_unreachable(message.to)
+                if message.kind is MessageType.SNAPSHOT:
+                    self.listener.snapshot_sent(message.to, False)
+
+    def _send(self, messages: Sequence[Message]) -> None:
         addressed: dict[_Peer, None] = {}
         for message in messages:
             peer = self._peers.get(message.to)
@@ -145,12 +178,17 @@ class PeerTransport:
                 peer.send(message)
                 addressed[peer] = None
             elif message.kind is MessageType.SNAPSHOT:
-                self.listener.snapshot_sent(message.to, arrived=False)
+                self.at_node(partial(self.listener.snapshot_sent, message.to, False))
         for peer in addressed:
             peer.flush()
 
     def set_peers(self, members: Sequence[Member]) -> None:
-        wanted = {member.id: member.peer_urls for member in members}
+        if members and self.to_peers is None:
+            self.before_peers()
+        self._at_peers(partial(self._set_peers, {one.id: one.peer_urls for one in members}, self.listener.peer_urls))
+
+    def _set_peers(self, wanted: dict[int, tuple[str, ...]], own_urls: Sequence[str]) -> None:
+        self.own_urls = own_urls
         for member in list(self._peers):
             if wanted.get(member) != self._peers[member].urls:
                 self._peers.pop(member).stop()
@@ -176,7 +214,9 @@ class PeerTransport:
 
     def is_lost(self, member: int) -> bool:
         peer = self._peers.get(member)
-        return peer is not None and peer.is_lost()
+        if peer is not None and (self.to_peers is None or self.to_peers.has_room()):
+            self._at_peers(peer.probe)
+        return peer is not None and peer.is_unheard()
 
     def is_reached(self, member: int) -> bool:
         peer = self._peers.get(member)
@@ -191,6 +231,8 @@ class PeerTransport:
 
 
 class _Peer:
+    """The node's thread may use `url`, `is_connected` and `is_unheard`, and nothing else."""
+
     def __init__(self, transport: PeerTransport, member: int, urls: tuple[str, ...]) -> None:
         self.urls = urls
         #: The URL in use.
@@ -202,11 +244,14 @@ class _Peer:
         self._outbox = _Outbox()
         #: Only set while the connection is open.
         self._requests: RequestStream | None = None
+        #: A copy: the event loop may close its own at any time, and another file may get that number.
+        self._socket: socket.socket | None = None
+        #: When the oldest envelope without a receipt was sent.
+        self._waits_since = math.inf
         self._draining: asyncio.Task[None] | None = None
         self._sequence = 0
-        self._receipt = 0
         self._answered_at = 0.0
-        #: When the latest envelopes were sent; older ones are not needed.
+        #: When the latest envelopes without a receipt were sent; older ones are not needed.
         self._sent_at: deque[tuple[int, float]] = deque(maxlen=4096)
         #: Problems that were logged since the connection last worked, so that each is logged only once.
         self._complaints: set[str] = set()
@@ -226,7 +271,7 @@ class _Peer:
     def _fail(self) -> None:
         SEND_FAILURES.add(self._name)
         BEATS_FAILED.add()
-        self._transport.listener.peer_unreachable(self._member)
+        self._transport.at_node(partial(self._transport.listener.peer_unreachable, self._member))
 
     def flush(self) -> None:
         """Sends waiting messages before it returns, since the caller may write to its disk next.
@@ -256,30 +301,26 @@ class _Peer:
         if self._sequence == 1:
             envelope.cluster_id = transport.cluster_id
             envelope.sender, envelope.receiver = transport.member_id, self._member
-            envelope.sender_urls.extend(transport.listener.peer_urls)
+            envelope.sender_urls.extend(transport.own_urls)
         self._sent_at.append((self._sequence, transport.clock.monotonic()))
+        self._waits_since = self._sent_at[0][1]
         SENT.add(self._name, by=size)
         requests.send(envelope.SerializeToString())
 
     def _opened(self, requests: RequestStream) -> None:
-        self._requests = requests
+        self._requests, self._socket = requests, requests.copy_socket()
         # Sent even without messages: this member may have been removed, or have connected to the wrong cluster.
         self._post(requests)
         self.flush()
 
-    def is_lost(self) -> bool:
-        """Whether the host acknowledges nothing. If all envelopes were answered, sends an empty one."""
-        if self._requests is not None and self._receipt == self._sequence:
+    def probe(self) -> None:
+        """If all envelopes were answered, sends an empty one, so that the host has something to acknowledge."""
+        if self._requests is not None and not self._sent_at:
             self._post(self._requests)
-        return self.is_unheard()
 
     def is_unheard(self) -> bool:
-        """Like `is_lost`, but sends nothing: False if all envelopes were answered."""
-        requests = self._requests
-        if requests is None or self._receipt == self._sequence:
-            return False
-        waited = self._transport.clock.monotonic() - self._sent_at[0][1]
-        return waited >= UNHEARD_SECONDS and requests.is_unheard
+        """Whether the host acknowledges nothing; False if all envelopes were answered."""
+        return self._transport.clock.monotonic() - self._waits_since >= UNHEARD_SECONDS and is_unheard(self._socket)
 
     def stop(self) -> None:
         self.task.cancel()
@@ -296,7 +337,7 @@ class _Peer:
                 await self._stream(self.url)
             except (RpcError, OSError, ValueError) as problem:
                 if isinstance(problem, RpcError) and problem.message == REMOVED:
-                    self._transport.listener.removed_elsewhere()
+                    self._transport.at_node(self._transport.listener.removed_elsewhere)
                 complaint = str(problem)
                 if complaint not in self._complaints and len(self._complaints) < MAX_COMPLAINTS:
                     log.warning("the connection to member %x at %s is down: %s", self._member, self.url, complaint)
@@ -311,7 +352,7 @@ class _Peer:
         tls = self._transport.tls if address.is_tls else None
         channel = Http2Channel(address.target, tls, gone_seconds=GONE_SECONDS)
         now = self._transport.clock.monotonic
-        self._sequence = self._receipt = 0
+        self._sequence = 0
         self._sent_at.clear()
         self._answered_at = now()
         watchdog = None
@@ -319,11 +360,12 @@ class _Peer:
             async with asyncio.timeout(None) as limit:
                 watchdog = spawn(self._watch(limit), "peer-watchdog")
                 async for receipt in channel.stream(PEER, "Exchange", self._opened):
-                    self._receipt, self._answered_at = receipt.sequence, now()
+                    self._answered_at = now()
                     while self._sent_at and self._sent_at[0][0] <= receipt.sequence:
                         number, sent_at = self._sent_at.popleft()
                         if number == receipt.sequence:
                             ROUND_TRIP.observe(self._answered_at - sent_at, self._name)
+                    self._waits_since = self._sent_at[0][1] if self._sent_at else math.inf
                     if not self.is_connected:
                         self.is_connected = True
                         self._complaints.clear()
@@ -331,7 +373,9 @@ class _Peer:
         except TimeoutError:
             raise OSError(f"no answer for {self._transport.silence_seconds:g} seconds") from None
         finally:
-            self._requests = None
+            self._requests, self._waits_since = None, math.inf
+            if self._socket is not None:
+                self._socket.close()
             if watchdog is not None:
                 watchdog.cancel()
             channel.close_now()
@@ -341,7 +385,7 @@ class _Peer:
         clock, limit = self._transport.clock, self._transport.silence_seconds
         while True:
             await clock.sleep(limit / 3)
-            if self._sequence == self._receipt:
+            if not self._sent_at:
                 self._answered_at = clock.monotonic()
             elif clock.monotonic() - self._answered_at > limit:
                 stream.reschedule(asyncio.get_running_loop().time())
@@ -355,7 +399,7 @@ class _Peer:
         """Also called for a task that was cancelled before it began: the leader waits for this report."""
         self._snapshots.discard(task)
         arrived = not task.cancelled() and task.exception() is None and task.result()
-        self._transport.listener.snapshot_sent(self._member, arrived)
+        self._transport.at_node(partial(self._transport.listener.snapshot_sent, self._member, arrived))
 
     async def _send_snapshot(self, message: Message) -> bool:
         assert message.snapshot is not None
@@ -371,8 +415,7 @@ class _Peer:
                 membership=file.header.membership,
             )
             parts = parts_of(first, self._transport.source.chunks(file))
-            url, tls = self.url, self._transport.tls
-            await on_own_loop(lambda: ask(url, tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS))
+            await ask(self.url, self._transport.tls, PEER, "InstallSnapshot", parts, SNAPSHOT_SECONDS)
             log.info("member %x has taken a snapshot of %d bytes", self._member, file.size)
             self._pause = FIRST_PAUSE
             return True
@@ -380,7 +423,7 @@ class _Peer:
             log.warning("cannot send a snapshot to member %x: %s", self._member, problem)
         except (OSError, CorruptionError) as problem:
             log.warning("cannot read the snapshot for member %x, so a new one is written: %s", self._member, problem)
-            self._transport.listener.snapshot_unreadable()
+            self._transport.at_node(self._transport.listener.snapshot_unreadable)
         pause, self._pause = self._pause, min(2 * self._pause, MAX_PAUSE)
         await self._transport.clock.sleep(pause)
         return False

@@ -22,6 +22,22 @@ log = logging.getLogger(__name__)
 
 RECEIPT_SECONDS = 0.5
 RECEIVED = Counter("etcd_network_peer_received_bytes_total", "Bytes received from peers.", ("From",))
+#: An envelope, its messages, and their size.
+Opened = tuple[peer_pb2.Envelope, list[Message], int]
+
+
+def _decoded(encoded: Iterable[bytes]) -> list[Message]:
+    try:
+        return [wire.decode(data) for data in encoded]
+    except ValueError as problem:
+        raise RpcError(Code.INVALID_ARGUMENT, f"a message does not decode: {problem}") from None
+
+
+def opened(data: bytes) -> Opened:
+    """Raises RpcError. Any thread may call it."""
+    envelope = peer_pb2.Envelope.FromString(data)
+    encoded = list(envelope.messages)
+    return envelope, _decoded(encoded), sum(map(len, encoded))
 
 
 @dataclass
@@ -34,8 +50,8 @@ class PeerHandler:
     #: The call that is receiving a snapshot at present.
     _receiving: asyncio.Task[Any] | None = None
 
-    def _check(self, cluster_id: int, sender: int, receiver: int) -> None:
-        node = self._node
+    def _check(self, first: peer_pb2.Envelope | peer_pb2.SnapshotPart) -> None:
+        node, cluster_id, receiver = self._node, first.cluster_id, first.receiver
         if cluster_id != node.cluster_id:
             raise RpcError(
                 Code.FAILED_PRECONDITION,
@@ -46,7 +62,11 @@ class PeerHandler:
                 Code.FAILED_PRECONDITION,
                 f"member ID mismatch: {receiver:x} is looked for at the address of {node.member_id:x}",
             )
-        if node.is_removed_member(sender):
+
+    def _check_sender(self, sender: int, messages: list[Message]) -> None:
+        if not sender or 0 in [message.sender for message in messages]:
+            raise RpcError(Code.INVALID_ARGUMENT, "a message does not say who sent it")
+        if self._node.is_removed_member(sender):
             raise RpcError(Code.FAILED_PRECONDITION, REMOVED)
 
     def open_exchange(self, stream: DirectStream) -> Callable[[bytes], None]:
@@ -54,43 +74,36 @@ class PeerHandler:
 
         It needs no task, so that the core gets a message in the turn of the event loop in which it was read.
         """
+        take = self.receiver(stream.send)
+        return lambda data: take(opened(data))
+
+    def receiver(self, answer: Callable[[bytes], None]) -> Callable[[Opened], None]:
+        """The part of `open_exchange` that needs the node. Only its result touches the node."""
         sender, due = 0, float("-inf")
 
-        def take(data: bytes) -> None:
+        def take(found: Opened) -> None:
             nonlocal sender, due
-            envelope = peer_pb2.Envelope.FromString(data)
+            envelope, messages, size = found
             if envelope.sequence == 1:
                 sender = envelope.sender
-                self._check(envelope.cluster_id, sender, envelope.receiver)
+                self._check(envelope)
                 self._node.meet(sender, tuple(envelope.sender_urls))
-            encoded = list(envelope.messages)
-            RECEIVED.add(f"{sender:x}", by=sum(map(len, encoded)))
-            messages = self._decoded(encoded, sender)
-            if self._node.is_removed_member(sender):
-                raise RpcError(Code.FAILED_PRECONDITION, REMOVED)
+            self._check_sender(sender, messages)
+            RECEIVED.add(f"{sender:x}", by=size)
             self._node.deliver(messages)
             if (now := self._clock.monotonic()) >= due:
                 due = now + RECEIPT_SECONDS
-                stream.send(peer_pb2.Receipt(sequence=envelope.sequence).SerializeToString())
+                answer(peer_pb2.Receipt(sequence=envelope.sequence).SerializeToString())
 
         return take
-
-    @staticmethod
-    def _decoded(encoded: Iterable[bytes], sender: int) -> list[Message]:
-        try:
-            messages = [wire.decode(data) for data in encoded]
-        except ValueError as problem:
-            raise RpcError(Code.INVALID_ARGUMENT, f"a message does not decode: {problem}") from None
-        if not sender or 0 in [message.sender for message in messages]:
-            raise RpcError(Code.INVALID_ARGUMENT, "a message does not say who sent it")
-        return messages
 
     async def install_snapshot(
         self, requests: AsyncIterator[peer_pb2.SnapshotPart], context: CallContext
     ) -> peer_pb2.Empty:
         first = await anext(aiter(requests))
-        self._check(first.cluster_id, first.sender, first.receiver)
-        message = self._decoded([first.message], first.sender)[0]
+        self._check(first)
+        (message,) = _decoded([first.message])
+        self._check_sender(first.sender, [message])
         if message.snapshot is None:
             raise RpcError(Code.INVALID_ARGUMENT, "the message names no snapshot")
         if self._node.wants_snapshot(message):

@@ -76,7 +76,8 @@ class Lab:
 
     def member(self, number: int, folder: Path | None = None, flags: Sequence[str] = ()) -> MemberProcess:
         node = self.nodes[number - 1]
-        made = MemberProcess.make(f"m{number}", folder or self.folder, self.credentials, *flags)
+        form = "--peer-thread=off" if number == 3 else "--peer-thread=on"  # both, whatever cores the machine has
+        made = MemberProcess.make(f"m{number}", folder or self.folder, self.credentials, form, *flags)
         made.host, made.prefix = node.address, ("ip", "netns", "exec", node.namespace)
         return made
 

@@ -215,7 +215,9 @@ class Keyspace:
 
     # -- Restoring
 
-    def restore(self, compacted: int, base: Iterable[KeyRecord], history: Iterable[KeyRecord], pause: Pause = tuple) -> None:
+    def restore(
+        self, compacted: int, base: Iterable[KeyRecord], history: Iterable[KeyRecord], pause: Pause = tuple
+    ) -> None:
         """Fills an empty key space with the records at the revision `compacted` that are older than it, and all changes
         from there on. Raises ValueError if a revision is missing.
         """

@@ -25,6 +25,8 @@ MAINTENANCE = rpc_pb2.DESCRIPTOR.services_by_name["Maintenance"]
 START_SECONDS = 60.0
 #: Long limits: on a busy machine, members wait for a processor and for the disk.
 PATIENCE = 60.0
+#: Names and a flag for three members, so that both forms run whatever cores the machine has.
+MIXED = (("a", "--peer-thread=on"), ("b", "--peer-thread=on"), ("c", "--peer-thread=off"))
 
 
 class Credentials:

@@ -19,6 +19,7 @@ from component_base.rpc import RpcError
 from skiff_pb.etcd import rpc_pb2
 from tests.integration.etcd_raft.processes import (
     KV,
+    MIXED,
     PATIENCE,
     Credentials,
     MemberProcess,
@@ -42,7 +43,7 @@ def one(tmp_path: Path) -> Iterator[MemberProcess]:
 def three(tmp_path: Path) -> Iterator[list[MemberProcess]]:
     credentials = Credentials(tmp_path)
     flags = ("--snapshot-count=20", "--snapshot-catchup-entries=5")  # An entry holds many requests.
-    members = [MemberProcess.make(name, tmp_path, credentials, *flags) for name in ("a", "b", "c")]
+    members = [MemberProcess.make(name, tmp_path, credentials, *flags, form) for name, form in MIXED]
     yield members
     for member in members:
         member.end()

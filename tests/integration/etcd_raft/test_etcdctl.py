@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from tests.integration.etcd_raft.processes import Credentials, MemberProcess, until
+from tests.integration.etcd_raft.processes import MIXED, Credentials, MemberProcess, until
 from tests.revocations import revocation_list
 
 pytestmark = [
@@ -32,7 +32,7 @@ async def one(tmp_path: Path) -> object:
 @pytest.fixture
 def stage(tmp_path: Path) -> Iterator[list[MemberProcess]]:
     credentials = Credentials(tmp_path)
-    members = [MemberProcess.make(name, tmp_path, credentials) for name in ("a", "b", "c")]
+    members = [MemberProcess.make(name, tmp_path, credentials, form) for name, form in MIXED]
     yield members
     for member in members:
         member.end()
@@ -115,12 +115,14 @@ async def test_a_cluster_grows_by_learners_and_shrinks(stage: list[MemberProcess
     a.start()
     await a.ready()
     a.etcdctl("put", "k", "v")
+    assert "second thread" not in a.log
     added = a.etcdctl("member", "add", "b", "--learner", f"--peer-urls={b.peer_url}")
     b_id = added.split()[1]
     assert "can only promote a learner member which is in sync" in a.etcdctl("member", "promote", b_id, check=False)
     grown = f"a={a.peer_url},b={b.peer_url}"
     b.start(grown, state="existing")
     await until(lambda: f"{b_id}, started," in a.etcdctl("member", "list"), "b has joined")
+    assert "second thread" in a.log
     assert "rpc not supported for learner" in b.etcdctl("put", "k", "w", check=False)
     # The new member has started when its name is in the log; its copy of the log may lag a little.
     await until(lambda: "promoted" in a.etcdctl("member", "promote", b_id, check=False), "b is in sync")

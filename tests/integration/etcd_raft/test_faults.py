@@ -20,10 +20,10 @@ pytestmark = pytest.mark.timeout(300)
 PATIENCE = 40.0
 
 
-@pytest.fixture
-def three(tmp_path: Path) -> Iterator[list[MemberProcess]]:
+@pytest.fixture(params=["--peer-thread=on", "--peer-thread=off"])
+def three(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[list[MemberProcess]]:
     credentials = Credentials(tmp_path)
-    flags = ("--snapshot-count=50", "--snapshot-catchup-entries=5")
+    flags = ("--snapshot-count=50", "--snapshot-catchup-entries=5", request.param)
     members = [MemberProcess.make(name, tmp_path, credentials, *flags) for name in ("a", "b", "c")]
     for member in members:
         member.start(cluster_of(members))

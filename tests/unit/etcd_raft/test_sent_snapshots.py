@@ -58,7 +58,7 @@ async def test_a_snapshot_that_cannot_be_read_is_written_anew(is_gone: bool) -> 
         assert not leader._raw.wants_snapshot
 
 
-async def test_a_snapshot_is_sent_by_another_loop_until_its_member_is_removed(monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_snapshot_is_read_by_a_worker_until_its_member_is_removed(monkeypatch: pytest.MonkeyPatch) -> None:
     loops = []
 
     def endless(_: object) -> Iterator[bytes]:
@@ -74,8 +74,7 @@ async def test_a_snapshot_is_sent_by_another_loop_until_its_member_is_removed(mo
         pair.transport.set_peers([])
         await until(lambda: pair.host and not pair.host.connections and not pair.to_files.unfinished)
         assert pair.sender.snapshots == [(2, False)]
-        assert loops[0] not in (None, asyncio.get_running_loop())
-        await until(lambda: loops[0] and loops[0].is_closed())
+        assert loops == [None]
 
 
 def write_and_compact(net: Network) -> None:

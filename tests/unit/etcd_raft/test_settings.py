@@ -19,6 +19,14 @@ from etcd_raft.transport.addresses import parse_url
 from tests.revocations import revocation_list
 
 
+@pytest.mark.parametrize("cores", [1, 2, 3, 4])
+def test_peers_get_a_thread_if_there_are_cores_for_it(cores: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("os.sched_getaffinity", lambda _: set(range(cores)))
+    assert settings.parse([]).has_peer_thread == (cores == 4)
+    assert settings.parse(["--peer-thread=on"]).has_peer_thread
+    assert not settings.parse(["--peer-thread=off"]).has_peer_thread
+
+
 def test_the_defaults_are_etcds() -> None:
     found = settings.parse([])
     assert found.name == "default"

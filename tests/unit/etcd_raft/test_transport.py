@@ -19,6 +19,7 @@ from etcd_raft.transport import wire
 from etcd_raft.transport.addresses import other_hosts
 from etcd_raft.transport.outgoing import PEER, PeerTransport
 from etcd_raft.transport.receiving import PeerHandler
+from etcd_raft.transport.thread import PeerThread
 from etcd_raft.wal.records import Identity
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotHeader, SnapshotStore, SnapshotWriter
 from skiff_pb.raft import peer_pb2
@@ -100,6 +101,8 @@ class Files:
 class Pair:
     """Member 1 sends, member 2 receives."""
 
+    has_threads = False
+
     def __init__(self, cluster_of_receiver: int = CLUSTER, silence: float = 3.0, elsewhere: Sequence[str] = ()) -> None:
         self.sender, self.receiver = FakeNode(1), FakeNode(2, cluster_of_receiver)
         self.from_files, self.to_files = Files(), Files()
@@ -107,11 +110,24 @@ class Pair:
         self.transport.listener = self.sender
         self.port = 0
         self.host: Http2Host | None = None
+        self.sending = PeerThread(self.transport)
 
     async def listen(self) -> None:
-        self.host = Http2Host([RpcService(PEER, PeerHandler(self.receiver, self.to_files, SystemClock()))])
+        services = [RpcService(PEER, PeerHandler(self.receiver, self.to_files, SystemClock()))]
+        self.host = Http2Host(services)
         self.port = self.host.add_listener(f"127.0.0.1:{self.port}")
         await self.host.start()
+        self.back = PeerTransport(CLUSTER, 2, None, self.to_files, SystemClock())
+        self.receiving = PeerThread(self.back)
+        if self.has_threads:
+            self.transport.before_peers = lambda: self.sending.start(Http2Host([]), [])
+            self.receiving.start(self.host, services)
+            await asyncio.sleep(0)  # the first host stops
+
+    async def stop_listening(self) -> None:
+        assert self.host is not None
+        await self.host.stop(0)
+        await self.receiving.stop()
 
     async def __aenter__(self) -> Pair:
         await self.listen()
@@ -119,9 +135,13 @@ class Pair:
         return self
 
     async def __aexit__(self, *_: object) -> None:
-        await self.transport.close()
-        if self.host is not None:
-            await self.host.stop(0)
+        await self.sending.stop()
+        await self.stop_listening()
+
+
+@pytest.fixture(autouse=True, params=[False, True], ids=["one thread", "two threads"])
+def threads(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Pair, "has_threads", request.param)
 
 
 def heartbeat(commit: int) -> Message:
@@ -173,8 +193,7 @@ async def test_a_peer_that_comes_back_is_reached_again() -> None:
     async with Pair() as pair:
         pair.transport.send([heartbeat(1)])
         await until(lambda: pair.receiver.received and pair.transport.is_reached(2))
-        assert pair.host is not None
-        await pair.host.stop(0)
+        await pair.stop_listening()
         await until(lambda: pair.sender.unreachable)
         assert not pair.transport.is_reached(2)
         await pair.listen()
@@ -262,11 +281,12 @@ async def test_a_snapshot_for_an_address_that_changes_at_once_is_reported() -> N
     async with Pair() as pair:
         pair.transport.send([Message(MessageType.SNAPSHOT, 2, 1, 3, snapshot=SnapshotMeta(50, 3))])
         pair.transport.set_peers([Member(2, "b", (f"http://localhost:{pair.port}",), ())])
-        await until(lambda: pair.transport.is_connected(2))
+        await until(lambda: pair.transport.is_connected(2) and pair.sender.snapshots)
         assert pair.sender.snapshots == [(2, False)]
 
 
 async def test_promotions_reach_the_leader() -> None:
     async with Pair() as pair:
+        await until(lambda: pair.transport.is_connected(2))
         await pair.transport.promote(2, 0xABC)
         assert pair.receiver.promoted == [0xABC]

@@ -1,0 +1,50 @@
+"""Passes work to the event loop of another thread: in order, and with one wake-up for all that waits."""
+
+import asyncio
+import threading
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from typing import Any, Final
+
+#: What each piece of work counts for besides its data, so that their number is limited, too.
+WORK_BYTES: Final = 1024
+
+
+class Mailbox:
+    def __init__(self, loop: asyncio.AbstractEventLoop, most_bytes: int, failed: Callable[[Exception], None]) -> None:
+        """`failed` gets the error of any work; what waited behind that work is lost."""
+        self.loop, self._most_bytes, self._failed = loop, most_bytes, failed
+        self._lock = threading.Lock()
+        self._emptied = threading.Condition(self._lock)
+        self._waiting: list[Callable[[], object]] = []
+        self._size = 0
+
+    def has_room(self) -> bool:
+        return self._size < self._most_bytes
+
+    def post(self, work: Callable[[], object], size: int = 0, waits: bool = False) -> None:
+        """With `waits`, the calling thread stands still until there is room. Other callers look at `has_room`."""
+        with self._lock:
+            while waits and not self.has_room():
+                self._emptied.wait()
+            is_first = not self._waiting
+            self._waiting.append(work)
+            self._size += size + WORK_BYTES
+        if is_first:
+            with suppress(RuntimeError):  # the loop is closed, so the member is about to end
+                self.loop.call_soon_threadsafe(self._empty)
+
+    def _empty(self) -> None:
+        with self._lock:
+            if not self.has_room():
+                self._emptied.notify()
+            taken, self._waiting, self._size = self._waiting, [], 0
+        try:
+            for work in taken:
+                work()
+        except Exception as error:  # noqa: BLE001 - it ends the member
+            self._failed(error)
+
+    async def call(self, work: Coroutine[Any, Any, Any]) -> Any:
+        """Runs `work` as a task of that loop. If either side is cancelled, so is the other."""
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(work, self.loop))

@@ -1,0 +1,122 @@
+"""Moves the connections between members to a second thread, with an event loop of its own.
+
+That thread owns the peers' port and each `_Peer`: sockets, TLS and its certificates, HTTP/2, outboxes, encoding and
+decoding, and the metrics of sending. The main thread owns the node, `PeerHandler` and `PeerQuestions`, and makes the
+rare single calls (`ask`). Workers read and write snapshot files. What one thread passes to the other is never changed,
+and goes through a `Mailbox`; beside that, the node only reads single values of a `_Peer`, which says which. Modules of
+HTTP/2 and tasks share nothing but constants, `lru_cache`s and a set, each of whose operations is atomic.
+
+If the main thread is behind, the other one stands still, and TCP holds the peers back. The main thread never waits: it
+drops messages, as it does for a slow peer. Heartbeats, receipts and answers all begin in the main thread, so a member
+whose node hangs is silent.
+"""
+
+import asyncio
+import logging
+import threading
+from collections.abc import AsyncIterator, Callable, Sequence
+from concurrent.futures import Future, InvalidStateError
+from contextlib import suppress
+from functools import partial
+from typing import Any
+
+from component_base.http2.host import Http2Host
+from component_base.http2.streaming import each_of
+from component_base.rpc import CallContext, DirectStream, RpcService, handler_name
+from component_base.tasks import new_loop, spawn
+from etcd_raft.transport.mailbox import Mailbox
+from etcd_raft.transport.outgoing import OUTBOX_BYTES, PeerTransport
+from etcd_raft.transport.receiving import Opened, opened
+
+log = logging.getLogger(__name__)
+
+INBOX_BYTES = 8 << 20
+
+
+class PeerThread:
+    """Its public methods are for the main thread."""
+
+    def __init__(self, transport: PeerTransport) -> None:
+        self._transport = transport
+        #: Either thread sets it to end the second one.
+        self._over: Future[None] = Future()
+        self._ended = asyncio.Event()
+        self._has_failed = False
+
+    def start(self, host: Http2Host, services: Sequence[RpcService]) -> None:
+        """Takes over the transport, which has no peer yet, and the port of `host`, whose clients connect again."""
+        main = asyncio.get_running_loop()
+        to_node, to_peers = Mailbox(main, INBOX_BYTES, self._end), Mailbox(new_loop(), OUTBOX_BYTES, self._end)
+        heir = host.heir([RpcService(one.descriptor, _Relay(one, to_node, to_peers)) for one in services])
+        spawn(host.stop(0), "leaving the peers' port")
+        threading.Thread(target=self._run, args=(heir, to_peers.loop, main), name="peers", daemon=True).start()
+        self._transport.to_node, self._transport.to_peers = to_node, to_peers
+        log.info("connections between members run on a second thread")
+
+    async def has_failed(self) -> bool:
+        """Returns when the thread has ended."""
+        await self._ended.wait()
+        return self._has_failed
+
+    async def stop(self) -> None:
+        """Closes the transport, also if the thread has never started. Running calls of peers may finish."""
+        self._end(None)
+        await (self._transport.close() if self._transport.to_peers is None else self._ended.wait())
+
+    def _end(self, error: Exception | None) -> None:
+        with suppress(InvalidStateError):  # the first reason counts
+            if error is None:
+                self._over.set_result(None)
+            else:
+                self._over.set_exception(error)
+
+    def _run(self, host: Http2Host, loop: asyncio.AbstractEventLoop, main: asyncio.AbstractEventLoop) -> None:
+        try:
+            with asyncio.Runner(loop_factory=lambda: loop) as runner:
+                runner.run(self._serve(host))
+        except BaseException:  # whatever it is, the member must not go on without its peers
+            log.exception("the thread for connections between members has failed")
+            self._has_failed = True
+        main.call_soon_threadsafe(self._ended.set)
+
+    async def _serve(self, host: Http2Host) -> None:
+        try:
+            await host.start()
+            await asyncio.wrap_future(self._over)
+        finally:
+            await host.stop(0.5)
+            await self._transport.close()
+
+
+class _Relay:
+    """Stands in for a handler on the second thread. Handlers must not use the context of their calls."""
+
+    def __init__(self, service: RpcService, to_node: Mailbox, to_peers: Mailbox) -> None:
+        self._handler: Any = service.handler
+        self._to_node, self._to_peers = to_node, to_peers
+        for method in service.descriptor.methods:
+            setattr(self, handler_name(method.name), partial(self._call, handler_name(method.name)))
+
+    async def _call(self, name: str, request: Any, context: CallContext) -> Any:
+        async def next_part() -> Any:
+            return await anext(request, None)
+
+        is_stream = isinstance(request, AsyncIterator)
+        self._to_node.post(lambda: None, 0 if is_stream else request.ByteSize(), waits=True)  # calls need room, too
+        passed = each_of(lambda: self._to_peers.call(next_part())) if is_stream else request
+        return await self._to_node.call(getattr(self._handler, name)(passed, None))
+
+    def open_exchange(self, stream: DirectStream) -> Callable[[bytes], None]:
+        take = self._handler.receiver(lambda receipt: self._to_peers.post(partial(stream.send, receipt)))
+        is_refused = False
+
+        def at_node(envelope: Opened) -> None:
+            nonlocal is_refused
+            try:
+                if not is_refused:  # more may have been read before the stream ends
+                    take(envelope)
+            except Exception as error:  # noqa: BLE001 - the request boundary
+                is_refused = True
+                self._to_peers.post(partial(stream.refuse, error))
+
+        return lambda data: self._to_node.post(partial(at_node, opened(data)), len(data), waits=True)

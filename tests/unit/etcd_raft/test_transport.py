@@ -290,3 +290,12 @@ async def test_promotions_reach_the_leader() -> None:
         await until(lambda: pair.transport.is_connected(2))
         await pair.transport.promote(2, 0xABC)
         assert pair.receiver.promoted == [0xABC]
+
+
+async def test_the_kernel_is_asked_about_a_host_while_a_receipt_is_missing(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("etcd_raft.transport.receiving.RECEIPT_SECONDS", float("inf"))
+    async with Pair(silence=600.0) as pair:
+        monkeypatch.setattr("etcd_raft.transport.outgoing.is_unheard", lambda one: one.getpeername()[1] == pair.port)
+        await until(lambda: pair.transport.is_reached(2))
+        await until(lambda: pair.transport.is_lost(2))
+        assert not pair.transport.is_reached(2)

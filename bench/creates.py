@@ -12,6 +12,7 @@ import time
 from base64 import b64encode
 from collections.abc import Callable
 from contextlib import ExitStack
+from pathlib import Path
 
 import uvloop
 
@@ -61,17 +62,26 @@ def turn(plane: Plane, case: Case) -> tuple[float, float]:
 
 
 def main() -> None:
-    given = beside.options(__doc__, turns=9).parse_args()
+    parser = beside.options(__doc__, turns=9)
+    parser.add_argument("--workers", type=int, help="of our apiserver; without --upstream, it is compared with one")
+    given = parser.parse_args()
+    sides: dict[str, tuple[Path | None, int | None]] = {"ours": (None, given.workers)}
+    if given.upstream:
+        sides["upstream"] = given.upstream.resolve(), None
+    elif given.workers:
+        sides["one worker"] = None, 1
     with ExitStack() as stack:
         planes = []
-        for upstream in [None, given.upstream.resolve()] if given.upstream else [None]:
-            planes.append(stack.enter_context(started(upstream, elects=True)))
+        for upstream, workers in sides.values():
+            flags = [f"--workers={workers}"] if workers else []
+            planes.append(stack.enter_context(started(upstream, serving=flags, elects=True)))
             planes[-1].start_scheduler()
         time.sleep(5.0)  # services still load what they need
-        print(f"{'connections':26}{'ours':>10}{'CPU ms':>8}{'upstream':>12}{'CPU ms':>8}{'ratio':>8}{'CPU':>8}")
+        heads = "".join(f"{side:>12}{'CPU ms':>8}" for side in sides)
+        print(f"{'connections':24}{heads}{'   ratio     CPU' if len(sides) == 2 else ''}")
         for what, case in CASES.items():
             turns = [[turn(plane, case) for plane in planes] for _ in range(given.turns)]
             found, each = [*map(beside.medians, zip(*turns, strict=True))], [one[0][0] / one[-1][0] for one in turns]
             row = "  ".join(f"{rate:8.0f}/s{cpu:8.2f}" for rate, cpu in found)
-            spread = f"  (turns: {min(each):.1f} to {max(each):.1f})" if given.upstream else ""
+            spread = f"  (turns: {min(each):.1f} to {max(each):.1f})" if len(sides) == 2 else ""
             print(f"{case[0]:<4}{what:22}{row}{beside.ratios(found, 0, 1)}{spread}", flush=True)

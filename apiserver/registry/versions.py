@@ -47,10 +47,11 @@ def from_stored(info: ResourceInfo, obj: Obj) -> Obj:
 
 def served(info: ResourceInfo, entry: CacheEntry) -> bytes:
     """The entry's object as JSON for clients who ask for the version of `info`."""
-    head = f'{{"kind":"{info.kind}","apiVersion":"{info.api_version}"'.encode()  # decoding would cost much more
     data = entry.data
-    if not is_cached_version(info) and not data.startswith(head):
-        return orjson.dumps(from_stored(info, entry.copy()))
+    if not is_cached_version(info):
+        head = f'{{"kind":"{info.kind}","apiVersion":"{info.api_version}"'.encode()  # decoding would cost much more
+        if not data.startswith(head):
+            return orjson.dumps(from_stored(info, entry.copy()))
     if info.strategy.shown is not None and info.strategy.shown[0] in data:
         return orjson.dumps(info.strategy.shown[1](entry.copy()))
     return data

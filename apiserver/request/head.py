@@ -220,10 +220,6 @@ class Representation:
     #: The client would rather have had its transformation as protobuf, where the items of a list name no kind.
     is_second_choice: bool = False
 
-    @property
-    def plain(self) -> bool:
-        return self.media_type == JSON and not self.transform and not self.pretty
-
 
 PLAIN = Representation()
 

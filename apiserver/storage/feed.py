@@ -349,7 +349,7 @@ class Feed:
         except TimeoutError:
             raise too_large(revision, self.revision) from None
         finally:
-            if item in self._waiting:  # after a time-out; a revision that never comes would keep the entry for ever
+            if waiting.cancelled() and item in self._waiting:  # a revision that never comes would keep it for ever
                 self._waiting.remove(item)
                 heapq.heapify(self._waiting)
 

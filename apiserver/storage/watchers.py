@@ -224,8 +224,9 @@ class WatchHub:
             before = value if previous is None else previous.hinted(kind, name)
             namespace = entry.summary.namespace
             places = (value, ""), (value, namespace), (before, ""), (before, namespace)
-            for group in {group for place in places for group in groups.get(place, ())}:
-                group.hear(change)
+            if not groups.keys().isdisjoint(places):
+                for group in {group for place in places for group in groups.get(place, ())}:
+                    group.hear(change)
 
     def leave(self, view: Hashable, watcher: Watcher) -> None:
         found = self._groups.get(view)

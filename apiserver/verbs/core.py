@@ -15,6 +15,7 @@ from apimachinery.selectors import Selector
 from apiserver.authz.denial import forbidden
 from apiserver.catalog import POD_ADDRESSES, Catalog
 from apiserver.ports import AccessDecision, Answerer, Attributes, Authorizer, Connector, User, decided
+from apiserver.registry.versions import served
 from apiserver.registry.writer import Write, Writer
 from apiserver.request import queries
 from apiserver.request.exchange import Exchange
@@ -60,6 +61,9 @@ class Core:
         return Renderer(info, exchange.representation, include, self.clock, shown)
 
     def rendered(self, exchange: Exchange, info: ResourceInfo, entry: CacheEntry) -> bytes:
+        """One object in the form that the client has chosen, as JSON. Raises StatusError 400 and 406."""
+        if not exchange.representation.transform:
+            return served(info, entry)
         exchange.check_single()
         return self.renderer(exchange, info).object(entry)
 

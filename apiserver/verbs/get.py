@@ -2,7 +2,6 @@
 
 from apimachinery import errors
 from apimachinery.resources import ResourceInfo
-from apiserver.registry.versions import served
 from apiserver.request.exchange import Exchange
 from apiserver.request.queries import revision_of
 from apiserver.storage.cache import CacheEntry
@@ -10,9 +9,9 @@ from apiserver.verbs.core import Core
 
 
 async def get(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
-    shape = exchange.choose()
+    exchange.choose()
     entry = await read(core, exchange, info)
-    await exchange.answer_json(200, served(info, entry) if shape.plain else core.rendered(exchange, info, entry))
+    await exchange.answer_json(200, core.rendered(exchange, info, entry))
 
 
 async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> CacheEntry:

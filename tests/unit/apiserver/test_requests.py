@@ -16,6 +16,7 @@ from apiserver.registry import deletion
 from apiserver.registry.metadata import check_preconditions
 from apiserver.request.exchange import Exchange
 from apiserver.request.head import (
+    PLAIN,
     PROTOBUF,
     YAML,
     Representation,
@@ -90,14 +91,14 @@ def test_accept_headers() -> None:
     table = "application/json;as=Table;v={};g=meta.k8s.io"
     kubectl = f"{table.format('v1')},{table.format('v1beta1')},application/json"
     assert negotiate(kubectl).transform == "Table"
-    assert negotiate("").plain
-    assert negotiate("*/*").plain
+    assert negotiate("") == PLAIN
+    assert negotiate("*/*") == PLAIN
     assert negotiate("application/yaml").media_type == YAML
-    assert negotiate("application/vnd.kubernetes.protobuf,application/json").plain
-    assert negotiate("application/json;as=Unknown;v=v1;g=meta.k8s.io,application/json").plain
+    assert negotiate("application/vnd.kubernetes.protobuf,application/json") == PLAIN
+    assert negotiate("application/json;as=Unknown;v=v1;g=meta.k8s.io,application/json") == PLAIN
     partial = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"
     assert negotiate(partial) == Representation(PROTOBUF, "PartialObjectMetadata", "v1")
-    assert negotiate(f"{partial},application/json").plain
+    assert negotiate(f"{partial},application/json") == PLAIN
     for refused in ("text/html", "application/json;g=meta.k8s.io;v=v1"):
         with pytest.raises(StatusError) as error:
             negotiate(refused)
@@ -114,7 +115,7 @@ def test_answers_are_compressed_for_who_takes_them_so(encodings: str, taken: boo
 
 def test_what_has_no_columns_is_not_shown_as_a_table() -> None:
     table = "application/json;as=Table;v=v1;g=meta.k8s.io"
-    assert negotiate(f"{table},application/json", tables=False).plain
+    assert negotiate(f"{table},application/json", tables=False) == PLAIN
     with pytest.raises(StatusError) as refused:
         negotiate(table, tables=False)
     assert refused.value.code == 406

@@ -5,6 +5,7 @@ character. `type` is the checked type in upstream's terms.
 """
 
 import dataclasses
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
@@ -124,6 +125,17 @@ def depth(root: CelNode) -> int:
         levels[node] = level
         rest += [(child, level + 1) for child in children(node)]
     return max(levels.values())
+
+
+def nodes(root: CelNode) -> Iterator[CelNode]:
+    """Each node of the tree once, also where macros share a subtree."""
+    seen: set[CelNode] = set()
+    rest = [root]
+    while rest:
+        if (node := rest.pop()) not in seen:
+            seen.add(node)
+            yield node
+            rest += children(node)
 
 
 def children(node: CelNode) -> list[CelNode]:

@@ -95,6 +95,11 @@ class FieldType:
     key: str
 
 
+def fields(**named: Type) -> dict[str, FieldType]:
+    """Fields that expressions spell as the data do."""
+    return {name: FieldType(what, name) for name, what in named.items()}
+
+
 class ObjectTypes:
     """The object types an environment knows: name -> field as written in expressions -> type."""
 

@@ -8,7 +8,7 @@ from apimachinery import Obj
 from apimachinery.cel import types
 from apimachinery.cel.environment import MATCH_CONDITIONS_BUDGET, Budget, Environment
 from apimachinery.cel.errors import CelCompileError, CelError
-from apimachinery.cel.types import FieldType, ObjectTypes, Type
+from apimachinery.cel.types import ObjectTypes, Type
 from apimachinery.fields import aggregate
 
 _REQUEST = types.struct("kubernetes.SubjectAccessReviewSpec")
@@ -37,9 +37,7 @@ def _environment() -> Environment:
         labels.name: selector,
         requirement.name: {"key": text, "operator": text, "values": texts},
     }
-    known = {
-        name: {field: FieldType(what, field) for field, what in members.items()} for name, members in structs.items()
-    }
+    known = {name: types.fields(**members) for name, members in structs.items()}
     return Environment({"request": _REQUEST}, ObjectTypes(known))
 
 

@@ -10,7 +10,7 @@ from apimachinery.cel import types
 from apimachinery.cel.environment import Budget, Environment, Program
 from apimachinery.cel.errors import CelCompileError, CelError
 from apimachinery.cel.libraries.quantities import QUANTITY_TYPE, parse_quantity, parse_semver
-from apimachinery.cel.types import FieldType, ObjectTypes
+from apimachinery.cel.types import ObjectTypes
 from apimachinery.cel.values import Typed
 
 #: What it costs to compile one character, in the measure of evaluations.
@@ -34,13 +34,12 @@ def complaint(text: str) -> str:
 @lru_cache(maxsize=1)
 def _environment() -> Environment:
     device = types.struct("kubernetes.DRADevice")
-    fields = {
-        "driver": types.STRING,
-        "allowMultipleAllocations": types.BOOL,
-        "attributes": types.map_of(types.STRING, types.map_of(types.STRING, types.DYN)),
-        "capacity": types.map_of(types.STRING, types.map_of(types.STRING, QUANTITY_TYPE)),
-    }
-    known = {name: FieldType(what, name) for name, what in fields.items()}
+    known = types.fields(
+        driver=types.STRING,
+        allowMultipleAllocations=types.BOOL,
+        attributes=types.map_of(types.STRING, types.map_of(types.STRING, types.DYN)),
+        capacity=types.map_of(types.STRING, types.map_of(types.STRING, QUANTITY_TYPE)),
+    )
     return Environment({"device": device}, ObjectTypes({device.name: known}), binds=True)
 
 

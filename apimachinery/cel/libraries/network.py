@@ -3,7 +3,7 @@
 import ipaddress
 from dataclasses import dataclass
 from typing import Any, ClassVar
-from urllib.parse import parse_qsl, quote, unquote
+from urllib.parse import parse_qs, quote, unquote
 
 from apimachinery import urls
 from apimachinery.cel import types
@@ -164,13 +164,6 @@ def _port(host: str) -> str:
     return tail.rpartition(":")[2] if ":" in tail else ""
 
 
-def _query(url: URL) -> dict[str, list[str]]:
-    found: dict[str, list[str]] = {}
-    for key, value in parse_qsl(url.query, keep_blank_values=True):
-        found.setdefault(key, []).append(value)
-    return found
-
-
 def _urls() -> None:
     NETWORK.function("url(string) -> URL", "string_to_url", by_first)(_url)
     NETWORK.function("isURL(string) -> bool", "is_url_string")(lambda text: can(parse_url, text))
@@ -181,7 +174,9 @@ def _urls() -> None:
     NETWORK.method("getEscapedPath(URL) -> string", "url_get_escaped_path")(
         lambda url: quote(unquote(url.path), _SAFE_PATH) if " " in url.path or not url.path.isascii() else url.path
     )
-    NETWORK.method("getQuery(URL) -> map<string, list<string>>", "url_get_query")(_query)
+    NETWORK.method("getQuery(URL) -> map<string, list<string>>", "url_get_query")(
+        lambda url: parse_qs(url.query, keep_blank_values=True)
+    )
 
 
 for _enrol in (_addresses, _networks, _urls):

@@ -3,6 +3,7 @@
 import math
 import operator
 from collections.abc import Callable
+from decimal import Decimal
 from typing import Any
 
 from apimachinery.cel import loops
@@ -202,24 +203,11 @@ def float_text(value: float) -> str:
         return "NaN"
     if math.isinf(value):
         return "+Inf" if value > 0 else "-Inf"
-    if value == 0:
-        return "-0" if math.copysign(1.0, value) < 0 else "0"
     # Like Go's format, repr gives the shortest text that reads back as the same number.
-    shortest = f"{value!r}".lstrip("-")
-    digits, _, exponent = shortest.partition("e")
-    before, _, after = digits.partition(".")
-    mantissa = (before + after).lstrip("0")
-    power = int(exponent or 0) + (len(before) - 1 if before != "0" else len(mantissa) - len(after) - 1)
-    mantissa = mantissa.rstrip("0")
-    sign = "-" if value < 0 else ""
-    if -5 < power < 6:
-        if power < 0:
-            return f"{sign}0.{'0' * (-power - 1)}{mantissa}"
-        whole = mantissa[: power + 1].ljust(power + 1, "0")
-        rest = mantissa[power + 1 :]
-        return f"{sign}{whole}.{rest}" if rest else f"{sign}{whole}"
-    fraction = f".{mantissa[1:]}" if len(mantissa) > 1 else ""
-    return f"{sign}{mantissa[0]}{fraction}e{'-' if power < 0 else '+'}{abs(power):02d}"
+    shortest = Decimal(repr(value)).normalize()
+    if -5 < (power := shortest.adjusted()) < 6:
+        return f"{shortest:f}"
+    return f"{shortest.scaleb(-power):f}e{power:+03d}"
 
 
 def _cannot(value: Any, wanted: str) -> CelError:
@@ -228,14 +216,11 @@ def _cannot(value: Any, wanted: str) -> CelError:
 
 def _int_of(value: Any) -> int:
     if isinstance(value, str):
-        if not _is_number(value):
+        if not _is_number(value) or not INT_MIN <= int(value) <= INT_MAX:
             raise _cannot(value, "int")
-        number = int(value)
-        if not INT_MIN <= number <= INT_MAX:
-            raise _cannot(value, "int")
-        return number
+        return int(value)
     if isinstance(value, float):
-        if value != value or math.isinf(value) or not -(2.0**63) < value < 2.0**63:
+        if not -(2.0**63) < value < 2.0**63:
             raise CelError("integer overflow")
         return int(value)
     if isinstance(value, Timestamp):
@@ -251,7 +236,7 @@ def _uint_of(value: Any) -> UInt:
             raise _cannot(value, "uint")
         return UInt(int(value))
     if isinstance(value, float):
-        if value != value or not -1.0 < value < 2.0**64:
+        if not -1.0 < value < 2.0**64:
             raise CelError("unsigned integer overflow")
         return UInt(int(value))
     return to_uint(value)

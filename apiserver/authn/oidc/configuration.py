@@ -12,10 +12,10 @@ from cryptography import x509
 from msgspec import Meta
 
 from apimachinery.cel import types
-from apimachinery.cel.ast import CelNode, Ident, Select, children
+from apimachinery.cel.ast import CelNode, Ident, Select, nodes
 from apimachinery.cel.environment import Environment, Program
 from apimachinery.cel.errors import CelCompileError
-from apimachinery.cel.types import FieldType, ObjectTypes
+from apimachinery.cel.types import ObjectTypes
 from apimachinery.fields import Path, aggregate
 from kinds.custom.rules.declared import unescape
 from kinds.parts import metadata
@@ -37,10 +37,8 @@ def _environment(about_user: bool) -> Environment:
     texts = types.list_of(types.STRING)
     if not about_user:
         return Environment({"claims": types.map_of(types.STRING, types.DYN)})
-    fields = {"username": types.STRING, "uid": types.STRING, "groups": texts}
-    fields["extra"] = types.map_of(types.STRING, texts)
-    known = {name: FieldType(what, name) for name, what in fields.items()}
-    return Environment({"user": _USER}, ObjectTypes({_USER.name: known}))
+    user = types.fields(username=types.STRING, uid=types.STRING, groups=texts, extra=types.map_of(types.STRING, texts))
+    return Environment({"user": _USER}, ObjectTypes({_USER.name: user}))
 
 
 def compiled(text: str, about_user: bool = False, is_condition: bool = False) -> Program:
@@ -66,12 +64,7 @@ def reads(text: str, claim: str) -> bool:
 
 
 def _selects(tree: CelNode) -> Iterator[Select]:
-    waiting = [tree]
-    while waiting:
-        node = waiting.pop()
-        if isinstance(node, Select):
-            yield node
-        waiting.extend(children(node))
+    return (node for node in nodes(tree) if isinstance(node, Select))
 
 
 def _check_choice(claim: str, expression: str, is_condition: bool = False) -> None:

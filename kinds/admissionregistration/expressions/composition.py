@@ -14,7 +14,7 @@ from apimachinery.cel.types import Type
 from apimachinery.fields import Errors, Path, invalid, required
 from component_base.short_texts import cached_if_short
 from kinds.admissionregistration.expressions.conditions import Compiled, compiled, environment
-from kinds.admissionregistration.expressions.mutation import JSON_PATCH, OBJECT, patch_types
+from kinds.admissionregistration.expressions.mutation import JSON_PATCH, OBJECT, PATCHES, PatchTypes
 
 
 class Variables(Mapping[str, Any]):
@@ -27,26 +27,23 @@ class Variables(Mapping[str, Any]):
         self._known: dict[str, Any] = {}
 
     def __getitem__(self, name: str) -> Any:
-        if name in self._known:
-            found = self._known[name]
-            if isinstance(found, CelError):
-                raise found
-            return found
+        if name not in self._known:
+            self._known[name] = self._evaluate(name)
+        if isinstance(found := self._known[name], CelError):
+            raise found
+        return found
+
+    def _evaluate(self, name: str) -> Any:
+        """The value, or the CelError that came instead. Raises CostExceeded."""
         one = self._programs[name]
+        if one.program is None:
+            return CelError(f'composited variable "{name}" fails to compile: {one.error}')
         try:
-            if one.program is None:
-                raise CelError(f'composited variable "{name}" fails to compile: {one.error}')
-            value = one.program.run(self.bindings, self._budget)
+            return one.program.run(self.bindings, self._budget)
         except CostExceeded:
             raise
         except CelError as error:
-            text = str(error)
-            if one.program is not None:
-                text = f'composited variable "{name}" fails to evaluate: {text}'
-            self._known[name] = failed = CelError(text)
-            raise failed from error
-        self._known[name] = value
-        return value
+            return CelError(f'composited variable "{name}" fails to evaluate: {error}')
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._programs)
@@ -76,8 +73,9 @@ class Expressions:
 
     def _environment(self, *, authorizer: bool, patches: bool = False) -> Environment:
         known = self._types if self._composes else None
+        objects, libraries = ((types.DYN, PatchTypes()), (PATCHES,)) if patches else (None, ())
         return environment(
-            params=self._params, authorizer=authorizer, variables=known, **(patch_types() if patches else {})
+            params=self._params, authorizer=authorizer, variables=known, objects=objects, libraries=libraries
         )
 
     def compile(

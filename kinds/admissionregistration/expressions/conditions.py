@@ -13,7 +13,7 @@ from apimachinery.cel import types
 from apimachinery.cel.environment import MATCH_CONDITIONS_BUDGET, Budget, Environment, Program
 from apimachinery.cel.errors import CelCompileError, CelError, OutOfBudget
 from apimachinery.cel.library import Library
-from apimachinery.cel.types import FieldType, ObjectTypes, Type
+from apimachinery.cel.types import FieldType, ObjectTypes, Type, fields
 from apimachinery.fields import aggregate
 
 REQUEST = types.struct("kubernetes.AdmissionRequest")
@@ -23,10 +23,6 @@ _TEXTS = types.list_of(types.STRING)
 _LABELS = types.map_of(types.STRING, types.STRING)
 
 
-def _fields(**fields: Type) -> dict[str, FieldType]:
-    return {name: FieldType(what, name) for name, what in fields.items()}
-
-
 @lru_cache(maxsize=1)
 def _structs() -> dict[str, Mapping[str, FieldType]]:
     kind, resource = types.struct("kubernetes.GroupVersionKind"), types.struct("kubernetes.GroupVersionResource")
@@ -34,26 +30,26 @@ def _structs() -> dict[str, Mapping[str, FieldType]]:
     metadata, spec = types.struct("kubernetes.NamespaceMetadata"), types.struct("kubernetes.NamespaceSpec")
     status, condition = types.struct("kubernetes.NamespaceStatus"), types.struct("kubernetes.NamespaceCondition")
     return {
-        kind.name: _fields(group=text, version=text, kind=text),
-        resource.name: _fields(group=text, version=text, resource=text),
-        user.name: _fields(username=text, uid=text, groups=_TEXTS, extra=types.map_of(text, _TEXTS)),
-        REQUEST.name: _fields(
+        kind.name: fields(group=text, version=text, kind=text),
+        resource.name: fields(group=text, version=text, resource=text),
+        user.name: fields(username=text, uid=text, groups=_TEXTS, extra=types.map_of(text, _TEXTS)),
+        REQUEST.name: fields(
             **dict.fromkeys(("subResource", "requestSubResource", "name", "namespace", "operation"), text),
             **dict.fromkeys(("kind", "requestKind"), kind),
             **dict.fromkeys(("resource", "requestResource"), resource),
             **{"userInfo": user, "dryRun": types.BOOL, "options": types.DYN},
         ),
-        NAMESPACE.name: _fields(metadata=metadata, spec=spec, status=status),
-        metadata.name: _fields(
+        NAMESPACE.name: fields(metadata=metadata, spec=spec, status=status),
+        metadata.name: fields(
             **dict.fromkeys(("name", "generateName", "namespace", "UID", "resourceVersion"), text),
             **dict.fromkeys(("labels", "annotations"), _LABELS),
             **dict.fromkeys(("creationTimestamp", "deletionTimestamp"), types.TIMESTAMP),
             **dict.fromkeys(("deletionGracePeriodSeconds", "generation"), types.INT),
             finalizers=_TEXTS,
         ),
-        spec.name: _fields(finalizers=_TEXTS),
-        status.name: _fields(conditions=types.list_of(condition), phase=text),
-        condition.name: _fields(status=text, type=text, lastTransitionTime=types.TIMESTAMP, message=text, reason=text),
+        spec.name: fields(finalizers=_TEXTS),
+        status.name: fields(conditions=types.list_of(condition), phase=text),
+        condition.name: fields(status=text, type=text, lastTransitionTime=types.TIMESTAMP, message=text, reason=text),
     }
 
 
@@ -73,15 +69,9 @@ def environment(
     from apimachinery.cel.libraries.authorizer import AUTHORIZER_TYPE, RESOURCE_TYPE
 
     what, known = objects or (types.DYN, None)
-    names: dict[str, Type] = {
-        "object": what,
-        "oldObject": what,
-        "namespaceObject": NAMESPACE,
-        "request": REQUEST,
-        "variables": VARIABLES,
-    }
-    if variables is None:
-        del names["variables"]
+    names: dict[str, Type] = {"object": what, "oldObject": what, "namespaceObject": NAMESPACE, "request": REQUEST}
+    if variables is not None:
+        names["variables"] = VARIABLES
     if params:
         names["params"] = param_type
     if authorizer:
@@ -89,7 +79,7 @@ def environment(
         names["authorizer.requestResource"] = RESOURCE_TYPE
     provider = known if known is not None else ObjectTypes()
     provider.structs = {**provider.structs, **_structs()}
-    provider.structs[VARIABLES.name] = _fields(**(variables or {}))
+    provider.structs[VARIABLES.name] = fields(**(variables or {}))
     return Environment(names, provider, libraries)
 
 
@@ -130,13 +120,10 @@ def compiled(env: Environment, text: str, wanted: Sequence[Type] = ()) -> Compil
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """`error` is set if the conditions failed and the failure policy is Fail; `failed` is the name of a false
-    condition.
-    """
+    """`error` is set if the conditions failed and the failure policy is Fail."""
 
     matches: bool
     error: str = ""
-    failed: str = ""
 
 
 class MatchConditions:
@@ -148,10 +135,7 @@ class MatchConditions:
 
     def __init__(self, conditions: Iterable[Mapping[str, Any]], *, params: bool = False) -> None:
         env = _condition_environment(params)
-        self._conditions = [
-            (str(one.get("name") or ""), compiled(env, str(one.get("expression") or ""), (types.BOOL,)))
-            for one in conditions
-        ]
+        self._conditions = [compiled(env, str(one.get("expression") or ""), (types.BOOL,)) for one in conditions]
 
     def __bool__(self) -> bool:
         return bool(self._conditions)
@@ -160,10 +144,10 @@ class MatchConditions:
         """`fail` is whether the failure policy is Fail. May raise `libraries.authorizer.Undecided`."""
         budget = Budget(MATCH_CONDITIONS_BUDGET)
         wrong: list[str] = []
-        for name, condition in self._conditions:
+        for condition in self._conditions:
             try:
                 if condition.run(bindings, budget) is False:
-                    return Match(False, failed=name)
+                    return Match(False)
             except OutOfBudget as error:
                 return Match(False, str(error) if fail else "")
             except CelError as error:

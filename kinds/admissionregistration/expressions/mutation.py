@@ -11,11 +11,11 @@ from apimachinery.cel.errors import CelError
 from apimachinery.cel.libraries.standard import by_first
 from apimachinery.cel.library import Library
 from apimachinery.cel.moments import Duration, Timestamp
-from apimachinery.cel.types import FieldType, ObjectTypes, Type
+from apimachinery.cel.types import FieldType, ObjectTypes
 from apimachinery.cel.values import Optional, Typed, type_name
 
 OBJECT, JSON_PATCH = types.struct("Object"), types.struct("JSONPatch")
-_PATCH_FIELDS = {"op": types.STRING, "from": types.STRING, "path": types.STRING, "value": types.DYN}
+_PATCH_FIELDS = types.fields(**{"op": types.STRING, "from": types.STRING, "path": types.STRING, "value": types.DYN})
 PATCHES = Library()
 
 
@@ -34,18 +34,12 @@ class PatchTypes(ObjectTypes):
         if _is_object(name):
             return FieldType(types.DYN, wanted)
         if name == JSON_PATCH.name:
-            return FieldType(_PATCH_FIELDS.get(wanted, types.ERROR), wanted) if wanted in _PATCH_FIELDS else None
+            return _PATCH_FIELDS.get(wanted)
         return super().field(name, wanted)
 
 
 def _is_object(name: str) -> bool:
     return name == OBJECT.name or name.startswith(f"{OBJECT.name}.")
-
-
-def patch_types() -> dict[str, Any]:
-    """The arguments with which an environment gets these types."""
-    objects: tuple[Type, ObjectTypes] = (types.DYN, PatchTypes())
-    return {"objects": objects, "libraries": (PATCHES,)}
 
 
 def check_names(value: Any, path: str) -> None:

@@ -23,7 +23,6 @@ class SchemaTypes(ObjectTypes):
         super().__init__()
         self._schemas: dict[str, Schema] = {}
         self._inline: dict[str, Schema] = {}
-        self._made: dict[str, dict[str, FieldType]] = {}
 
     def add(self, schemas: Mapping[str, Schema]) -> None:
         """Adds `components.schemas` of a document."""
@@ -41,12 +40,9 @@ class SchemaTypes(ObjectTypes):
         return name in self._schemas or name in self._inline or super().known(name)
 
     def field(self, name: str, wanted: str) -> FieldType | None:
-        if name in self.structs:
-            return super().field(name, wanted)
-        made = self._made.get(name)
-        if made is None:
-            made = self._made[name] = self._fields(name)
-        return made.get(wanted)
+        if name not in self.structs:
+            self.structs[name] = self._fields(name)
+        return super().field(name, wanted)
 
     def _fields(self, name: str) -> dict[str, FieldType]:
         schema = self._inline.get(name) or self._schemas.get(name) or {}

@@ -7,7 +7,7 @@ from typing import Any
 
 from apimachinery import Obj
 from apimachinery.cel import types
-from apimachinery.cel.ast import CelNode, Ident, children
+from apimachinery.cel.ast import CelNode, Ident, nodes
 from apimachinery.cel.environment import Budget, Environment, Program
 from apimachinery.cel.errors import CelCompileError, CelError, CostExceeded, OutOfBudget
 from apimachinery.cel.types import ObjectTypes, Type
@@ -33,8 +33,7 @@ class CompiledRule:
     def __init__(self, raw: Obj, schema: Schema, node: "RuleNode") -> None:
         self.raw = raw
         self.optional_old = bool(raw.get("optionalOldSelf"))
-        self.error = self.message_error = ""
-        self.program: Program | None = None
+        self.message_error = ""
         self.message: Program | None = None
         self.cost = self.message_cost = 0
         env = node.environment(optional_old=self.optional_old)
@@ -84,17 +83,7 @@ def _compiled(env: Environment, text: str, wanted: Type, head: str, otherwise: s
 
 def uses(tree: CelNode, name: str) -> bool:
     """Whether an expression uses a name."""
-    seen: set[int] = set()
-    rest = [tree]
-    while rest:
-        node = rest.pop()
-        if id(node) in seen:
-            continue
-        seen.add(id(node))
-        if isinstance(node, Ident) and node.name.removeprefix(".") == name:
-            return True
-        rest += children(node)
-    return False
+    return any(isinstance(node, Ident) and node.name.removeprefix(".") == name for node in nodes(tree))
 
 
 class RuleNode:
@@ -104,8 +93,7 @@ class RuleNode:
         self.schema = schema
         self.declared = declare(schema, root=root)
         self._provider = ObjectTypes()
-        kind = name_types(self.declared, "selfType", self._provider) if self.declared is not None else types.DYN
-        self._kind = kind
+        self._kind = name_types(self.declared, "selfType", self._provider) if self.declared is not None else types.DYN
         self._environments: dict[bool, Environment] = {}
         self._convert = converter(schema)
         self.rules = [CompiledRule(raw, schema, self) for raw in schema.rules if (raw.get("rule") or "").strip()]

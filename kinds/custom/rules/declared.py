@@ -60,10 +60,9 @@ class Declared:
     the minimum size in JSON, in bytes.
     """
 
-    __slots__ = ("element", "fields", "kind", "least", "most", "type")
+    __slots__ = ("element", "fields", "least", "most", "type")
 
     def __init__(self, kind: Type, most: int, least: int) -> None:
-        self.kind = kind
         self.type = kind
         self.most = most
         self.least = least
@@ -75,7 +74,7 @@ class Declared:
         if name in {"@items", "@values"}:
             return self.element
         if name == "@keys":
-            return Declared(types.STRING, 0, 2) if self.kind.kind is CelKind.MAP else None
+            return Declared(types.STRING, 0, 2) if self.type.kind is CelKind.MAP else None
         found = (self.fields or {}).get(name)
         return found[1] if found is not None else None
 
@@ -91,7 +90,7 @@ def declare(schema: Schema, *, root: bool = False) -> Declared | None:
         if element is None:
             return None
         most = schema.max_items if schema.max_items is not None else (MAX_REQUEST - 2) // (element.least + 1)
-        found = Declared(types.list_of(element.kind), max(0, most), 2)
+        found = Declared(types.list_of(element.type), max(0, most), 2)
         found.element = element
         return found
     if kind == "object":
@@ -109,7 +108,7 @@ def _object(schema: Schema, *, root: bool) -> Declared | None:
             return None
         limit = schema.max_properties
         most = limit if limit is not None else (MAX_REQUEST - 2) // (value.least + 6)
-        found = Declared(types.map_of(types.STRING, value.kind), max(0, most), 2)
+        found = Declared(types.map_of(types.STRING, value.type), max(0, most), 2)
         found.element = value
         return found
     found = Declared(types.struct("object"), 0, 2)
@@ -169,7 +168,7 @@ def name_types(declared: Declared, name: str, provider: ObjectTypes) -> Type:
             fields |= dict.fromkeys(spellings(key), found)
         provider.structs[name] = fields
     elif declared.element is not None:
-        if declared.kind.kind is CelKind.MAP:
+        if declared.type.kind is CelKind.MAP:
             declared.type = types.map_of(types.STRING, name_types(declared.element, f"{name}.@elem", provider))
         else:
             declared.type = types.list_of(name_types(declared.element, f"{name}.@idx", provider))

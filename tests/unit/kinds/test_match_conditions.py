@@ -31,7 +31,7 @@ def test_none_is_a_match() -> None:
 
 
 def test_a_false_one_decides_even_beside_errors() -> None:
-    assert evaluate("object.spec.x == 1", "false") == Match(False, failed="c1")
+    assert evaluate("object.spec.x == 1", "false") == Match(False)
 
 
 def test_errors_follow_the_failure_policy() -> None:

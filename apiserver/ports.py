@@ -53,6 +53,10 @@ class Authenticator(Protocol):
 # -- Authorisation
 
 
+#: What `Attributes` and the `resourceAttributes` of a review both have, under the same names.
+RESOURCE_FIELDS = ("namespace", "verb", "group", "version", "resource", "subresource", "name")
+
+
 class Attributes(Struct, frozen=True):
     """A question to the authorizers."""
 

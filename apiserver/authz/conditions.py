@@ -10,6 +10,7 @@ from apimachinery.cel.environment import MATCH_CONDITIONS_BUDGET, Budget, Enviro
 from apimachinery.cel.errors import CelCompileError, CelError
 from apimachinery.cel.types import ObjectTypes, Type
 from apimachinery.fields import aggregate
+from apiserver.ports import RESOURCE_FIELDS
 
 _REQUEST = types.struct("kubernetes.SubjectAccessReviewSpec")
 
@@ -21,7 +22,6 @@ def _environment() -> Environment:
     fields, labels = (types.struct(f"kubernetes.{name}SelectorAttributes") for name in ("Field", "Label"))
     requirement = types.struct("kubernetes.SelectorRequirement")
     selector: dict[str, Type] = {"rawSelector": text, "requirements": types.list_of(requirement)}
-    named = ("namespace", "verb", "group", "version", "resource", "subresource", "name")
     structs: dict[str, dict[str, Type]] = {
         _REQUEST.name: {
             "resourceAttributes": resource,
@@ -31,7 +31,7 @@ def _environment() -> Environment:
             "extra": types.map_of(text, texts),
             "uid": text,
         },
-        resource.name: {**dict.fromkeys(named, text), "fieldSelector": fields, "labelSelector": labels},
+        resource.name: {**dict.fromkeys(RESOURCE_FIELDS, text), "fieldSelector": fields, "labelSelector": labels},
         path.name: {"path": text, "verb": text},
         fields.name: selector,
         labels.name: selector,
@@ -62,8 +62,7 @@ class Conditions:
         # Absent fields are empty, so that expressions can use them.
         found: dict[str, Any] = {"user": "", "groups": [], "uid": "", "extra": {}, **spec}
         if (asked := spec.get("resourceAttributes")) is not None:
-            empty = dict.fromkeys(("namespace", "verb", "group", "version", "resource", "subresource", "name"), "")
-            found["resourceAttributes"] = {**empty, **asked}
+            found["resourceAttributes"] = dict.fromkeys(RESOURCE_FIELDS, "") | asked
         seen = {"request": found}
         for program in self._programs:
             try:

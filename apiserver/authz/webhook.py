@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from msgspec import Struct
 
 from apimachinery import Obj, selectors
-from apiserver.ports import AccessDecision, Attributes, AuthorizationFailed
+from apiserver.ports import RESOURCE_FIELDS, AccessDecision, Attributes, AuthorizationFailed
 from apiserver.webhooks.client import WebhookError
 from apiserver.webhooks.reviews import ReviewClient
 from component_base.clock import Clock
@@ -82,16 +82,7 @@ def spec_of(attributes: Attributes) -> Obj:
     spec = {"user": user.name, **{key: value for key, value in more.items() if value}}
     if attributes.is_path:
         return {**spec, "nonResourceAttributes": {"path": attributes.path, "verb": attributes.verb}}
-    about = {
-        "namespace": attributes.namespace,
-        "verb": attributes.verb,
-        "group": attributes.group,
-        "version": attributes.version,
-        "resource": attributes.resource,
-        "subresource": attributes.subresource,
-        "name": attributes.name,
-    }
-    found: Obj = {key: value for key, value in about.items() if value}
+    found: Obj = {field: value for field in RESOURCE_FIELDS if (value := getattr(attributes, field))}
     if fields := _fields(attributes.field_selector):
         found["fieldSelector"] = {"requirements": fields}
     if labels := _labels(attributes.label_selector):

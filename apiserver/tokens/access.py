@@ -7,7 +7,7 @@ from apimachinery import Obj, errors, selectors, timestamps
 from apimachinery.fields import SPEC, FieldError, Path, aggregate, invalid, required
 from apiserver.authn.chain import TokenAuthenticator, TokenRefused
 from apiserver.authz.modes import ModeAuthorizer
-from apiserver.ports import AccessDecision, Attributes, AuthorizationFailed, Call, User
+from apiserver.ports import RESOURCE_FIELDS, AccessDecision, Attributes, AuthorizationFailed, Call, User
 from component_base.clock import Clock
 from kinds.parts.metadata import selector_requirement
 
@@ -96,15 +96,10 @@ def question(user: User, spec: Mapping[str, Any]) -> Attributes:
     if path is not None:
         return Attributes(user, path.get("verb") or "", path=path.get("path") or "")
     asked = spec["resourceAttributes"]
+    named = {field: asked[field] for field in RESOURCE_FIELDS if asked.get(field)}
     return Attributes(
         user,
-        asked.get("verb") or "",
-        group=asked.get("group") or "",
-        version=asked.get("version") or ALL_VERSIONS,
-        resource=asked.get("resource") or "",
-        subresource=asked.get("subresource") or "",
-        namespace=asked.get("namespace") or "",
-        name=asked.get("name") or "",
+        **{"verb": "", "version": ALL_VERSIONS, **named},
         field_selector=_field_selector(asked.get("fieldSelector") or {}),
         label_selector=_label_selector(asked.get("labelSelector") or {}),
     )

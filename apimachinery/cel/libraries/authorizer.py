@@ -25,7 +25,7 @@ DECISION_TYPE = types.struct("kubernetes.authorization.Decision")
 CHECK_COST = 350_000
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Question:
     """A question to the authorizer. The caller defines the type of `user`; `path` is set only for plain paths."""
 

@@ -38,19 +38,7 @@ class Answers:
         raise Undecided(question)
 
     async def find_out(self, question: Question) -> None:
-        attributes = Attributes(
-            question.user,
-            question.verb,
-            question.path,
-            question.group,
-            "" if question.path else "*",
-            question.resource,
-            question.subresource,
-            question.namespace,
-            question.name,
-            question.field_selector,
-            question.label_selector,
-        )
+        attributes = Attributes(**vars(question), version="" if question.path else "*")
         try:
             verdict, reason = await self._authorizer.authorize(attributes)
             decision = AuthorizerDecision(verdict is AccessDecision.ALLOW, reason)

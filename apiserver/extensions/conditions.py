@@ -2,7 +2,6 @@
 
 import base64
 from collections.abc import Iterable
-from urllib.parse import urlsplit
 
 from cryptography import x509
 
@@ -11,9 +10,8 @@ from apimachinery.conditions import condition, is_true
 from apimachinery.fields import aggregate, quote
 from apiserver.registry.metadata import put_condition
 from kinds.apiextensions.custom_resource_definition import schemas
+from kinds.apiextensions.custom_resource_definition.validation import approval
 
-APPROVAL = "api-approved.kubernetes.io"
-_SEE = "see https://github.com/kubernetes/enhancements/pull/1111"
 _RESOURCE_NAMES, _KIND_NAMES = ("plural", "singular"), ("kind", "listKind")
 
 
@@ -102,30 +100,9 @@ def _is_bundle(text: str) -> bool:
 
 
 def _approve(obj: Obj, now: float) -> None:
-    """Groups under k8s.io and kubernetes.io need an annotation with the project's approval."""
-    group = f".{obj['spec']['group']}"
-    if not group.endswith((".k8s.io", ".kubernetes.io")):
-        return
-    text = (obj["metadata"].get("annotations") or {}).get(APPROVAL) or ""
-    must = f"protected groups must have approval annotation {quote(APPROVAL)}"
-    if not text:
-        state, reason, message = False, "MissingAnnotation", f"{must}, {_SEE}"
-    elif text.startswith("unapproved"):
-        state, reason, message = False, "UnapprovedAnnotation", f"not approved: {quote(text)}"
-    elif _is_url(text):
-        state, reason, message = True, "ApprovedAnnotation", f"approved in {text}"
-    else:
-        detail = f'{must} with either a URL or a reason starting with "unapproved", {_SEE}'
-        state, reason, message = False, "InvalidAnnotation", detail
-    put(obj, "KubernetesAPIApprovalPolicyConformant", state, reason, message, now)
-
-
-def _is_url(text: str) -> bool:
-    try:
-        parts = urlsplit(text)
-    except ValueError:
-        return False
-    return bool(parts.scheme and parts.netloc)
+    reason, message = approval(obj)
+    if reason:
+        put(obj, "KubernetesAPIApprovalPolicyConformant", reason == "ApprovedAnnotation", reason, message, now)
 
 
 def _structure(obj: Obj, now: float) -> None:

@@ -126,12 +126,7 @@ class CustomKinds:
         if gone:
             rest = iter(await self._values(made, name, [v for index, v in enumerate(values) if index not in gone]))
             return [gone.get(index) or next(rest) for index in range(len(values))]
-        objs = [version.read(one) for one in stored]
-        foreign = [index for index, one in enumerate(objs) if one["apiVersion"] != version.api_version]
-        if foreign:
-            converted = await self._converter.convert(made.conversion, version, [objs[index] for index in foreign])
-            for index, obj in zip(foreign, converted, strict=True):
-                objs[index] = obj
+        objs = await self._converter.convert(made.conversion, version, [version.read(one) for one in stored])
         return [
             value if obj == was else encoding.for_storage(obj)
             for value, obj, was in zip(values, objs, stored, strict=True)

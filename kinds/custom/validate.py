@@ -139,7 +139,7 @@ class Validator:
 
     def _list(self, value: list[Any], schema: Schema, path: str, before: Any, found: list[FieldError]) -> None:
         if schema.items is not None:
-            former = correlated(value, before, schema) if isinstance(before, list) else [ABSENT] * len(value)
+            former = correlated(value, before, schema)
             for index, item in enumerate(value):
                 found += self.check(item, schema.items, f"{path}[{index}]", former[index])
         place, size = self._path(path), len(value)
@@ -220,9 +220,9 @@ def is_unchanged(new: Any, old: Any, schema: Schema | None) -> bool:
     return all(is_unchanged(item, former, schema.items) for item, former in pairs)
 
 
-def correlated(new: list[Any], old: list[Any], schema: Schema) -> list[Any]:
+def correlated(new: list[Any], old: Any, schema: Schema) -> list[Any]:
     """The old state of each item; only items of keyed lists have one."""
-    if schema.list_type != "map" or not schema.list_keys:
+    if schema.list_type != "map" or not schema.list_keys or not isinstance(old, list):
         return [ABSENT] * len(new)
     former = {_key(item, schema): item for item in reversed(old) if isinstance(item, dict)}  # the first one counts
     return [former.get(_key(item, schema), ABSENT) if isinstance(item, dict) else ABSENT for item in new]

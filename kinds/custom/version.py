@@ -64,17 +64,14 @@ class CustomVersion:
         self.terminating = False
         #: Converts objects of other versions to this one, all in one call; None if only the version's name changes.
         self.convert: Convert | None = None
-        self._load = load
+        #: The schema as written in the definition; read anew at each call, since it is large and rarely needed.
+        self.raw_schema = load
 
     # -- The schema
 
-    def raw_schema(self) -> Obj | None:
-        """The schema as written in the definition; read anew at each call, since it is large and rarely needed."""
-        return self._load()
-
     @cached_property
     def schema(self) -> Schema | None:
-        raw = self._load()
+        raw = self.raw_schema()
         if raw is None:
             return None
         compiled = Schema(raw)

@@ -8,7 +8,7 @@ from apimachinery.fields import quote
 from apimachinery.kind import Kind, Rules
 from apimachinery.schema.build import SAID_EMPTY
 from kinds.apiextensions.custom_resource_definition import validation as custom_resource_definition_validation
-from kinds.apiextensions.custom_resource_definition.schemas import children, of_versions
+from kinds.apiextensions.custom_resource_definition.schemas import of_versions, within
 from kinds.custom.schema import LIST_TYPE
 from kinds.parts.cells import DEFAULT, NAME, Cells
 
@@ -44,30 +44,21 @@ def without_empty_parts(definition: Obj) -> Obj:
 
     It has the same metadata, not a copy.
     """
-    if not any(map(_has_empty_parts, of_versions(definition))):
+    if not _empty_parts(definition):
         return definition
     rest = {**definition, "spec": copy.deepcopy(definition["spec"])}
-    for schema in of_versions(rest):
-        _drop(schema)
+    for schema, field in _empty_parts(rest):
+        schema.pop(field, None)
     return rest
 
 
-def _has_empty_parts(schema: Obj) -> bool:
-    if any(field in schema and not schema[field] for field in SAID_EMPTY):
-        return True
-    return any(_has_empty_parts(one) for _, one in children(schema))
-
-
-def _drop(schema: Obj) -> None:
-    for field in SAID_EMPTY:
-        if field in schema and not schema[field]:
-            del schema[field]
-    for _, one in children(schema):
-        _drop(one)
+def _empty_parts(definition: Obj) -> list[tuple[Obj, str]]:
+    schemas = within(*of_versions(definition))
+    return [(schema, field) for schema in schemas for field in SAID_EMPTY if field in schema and not schema[field]]
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    now, then = ({text for schema in of_versions(one) for text in _odd(schema)} for one in (obj, old or {}))
+    now, then = ({text for schema in within(*of_versions(one)) for text in _odd(schema)} for one in (obj, old or {}))
     return sorted(now - then)
 
 
@@ -83,8 +74,6 @@ def _odd(schema: Obj) -> Iterator[str]:
             f'{LIST_TYPE}: set for items of type "{items["type"]}" is not supported by server-side apply or '
             "CEL validation rules"
         )
-    for _, one in children(schema):
-        yield from _odd(one)
 
 
 def row(obj: Obj, now: float) -> Cells:

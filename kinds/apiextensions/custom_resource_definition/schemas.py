@@ -68,16 +68,12 @@ def _defaults(schema: Obj, path: Path) -> Errors:
 
 def _expressions(schema: Obj, path: Path, refused: list[FieldError]) -> Errors:
     """Rules are compiled only in valid schemas: `refused` has the errors found so far."""
-    if not _has_rules(schema):
+    if not any(one.get(RULES) for one in within(schema)):
         return []
     # Most definitions have no rules: the language is loaded for those that do.
     from kinds.apiextensions.custom_resource_definition.rules import check
 
     return check(schema, path, [one.path for one in refused])
-
-
-def _has_rules(schema: Obj) -> bool:
-    return bool(schema.get(RULES)) or any(_has_rules(one) for _, one in children(schema))
 
 
 def _root(schema: Obj, path: Path) -> Errors:
@@ -120,7 +116,15 @@ def of_versions(definition: Obj) -> Iterator[Obj]:
 
 
 def has_defaults(schema: Obj) -> bool:
-    return schema.get("default") is not None or any(has_defaults(one) for _, one in children(schema))
+    return any(one.get("default") is not None for one in within(schema))
+
+
+def within(*schemas: Obj) -> Iterator[Obj]:
+    """These schemas, and all inside them at any depth."""
+    rest = list(schemas)
+    while rest:
+        yield (schema := rest.pop())
+        rest += [one for _, one in children(schema)]
 
 
 def children(schema: Obj) -> Iterator[tuple[str, Obj]]:

@@ -5,6 +5,7 @@ those paths: for a definition with one version, `spec.validation.openAPIV3Schema
 """
 
 import re
+from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -112,24 +113,35 @@ def _stored_versions(obj: Obj) -> Errors:
         yield invalid(STORED.index(index), name, detail)
 
 
-def _approval(obj: Obj, old: Obj | None) -> Errors:
-    group = f".{(obj.get('spec') or {}).get('group') or ''}"
-    if not group.endswith((".k8s.io", ".kubernetes.io")):
-        return []
-    value, before = (((one.get("metadata") or {}).get("annotations") or {}).get(APPROVAL) for one in (obj, old or {}))
-    if _is_approved(value or "") or (old is not None and not _is_approved(before or "")):
-        return []
-    place = Path("metadata", "annotations").key(APPROVAL)
+def approval(obj: Obj) -> tuple[str, str]:
+    """Groups under k8s.io and kubernetes.io need an annotation with the project's approval.
+
+    Returns reason and message of the condition about that; both are empty for other groups.
+    """
+    if not f".{(obj.get('spec') or {}).get('group') or ''}".endswith((".k8s.io", ".kubernetes.io")):
+        return "", ""
+    text = ((obj.get("metadata") or {}).get("annotations") or {}).get(APPROVAL)
     must = f"protected groups must have approval annotation {quote(APPROVAL)}"
-    how = 'with either a URL or a reason starting with "unapproved"'
-    return [invalid(place, value, f"{must} {how}, {_SEE}") if value else required(place, f"{must}, {_SEE}")]
+    if not text:
+        return "MissingAnnotation", f"{must}, {_SEE}"
+    if text.startswith("unapproved"):
+        return "UnapprovedAnnotation", f"not approved: {quote(text)}"
+    with suppress(ValueError):
+        if (url := urlsplit(text)).scheme and url.netloc:
+            return "ApprovedAnnotation", f"approved in {text}"
+    return "InvalidAnnotation", f'{must} with either a URL or a reason starting with "unapproved", {_SEE}'
 
 
-def _is_approved(text: str) -> bool:
-    try:
-        return text.startswith("unapproved") or all(urlsplit(text)[:2])
-    except ValueError:
-        return False
+def _approval(obj: Obj, old: Obj | None) -> Errors:
+    """A definition that was stored without a valid annotation may stay so."""
+    if old and approval({**old, "spec": obj.get("spec")})[0] in ("MissingAnnotation", "InvalidAnnotation"):
+        return
+    reason, message = approval(obj)
+    place = Path("metadata", "annotations").key(APPROVAL)
+    if reason == "MissingAnnotation":
+        yield required(place, message)
+    elif reason == "InvalidAnnotation":
+        yield invalid(place, obj["metadata"]["annotations"][APPROVAL], message)
 
 
 def _spec(raw: Obj) -> Errors:

@@ -78,10 +78,7 @@ class _Walk:
                     place = path.child(name) if name in schema.properties else path.key(name)
                     yield from self.node(known, item, before.get(name, ABSENT), place, unchanged=unchanged)
         elif isinstance(value, list) and schema.items is not None and schema.items.has_rules:
-            if isinstance(old, list):
-                unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
-                items = correlated(value, old, schema)
-            else:
-                items = [ABSENT] * len(value)
+            unchanged = unchanged or (self._ratchets and is_unchanged(value, old, schema))
+            items = correlated(value, old, schema)
             for index, item in enumerate(value):
                 yield from self.node(schema.items, item, items[index], path.index(index), unchanged=unchanged)

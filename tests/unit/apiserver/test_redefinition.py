@@ -122,6 +122,8 @@ class Server:
         )
 
     async def _convert(self, conversion: Obj, target: Any, objs: Sequence[Obj]) -> list[Obj]:
+        if all(one["apiVersion"] == target.api_version for one in objs):  # then `Converter` calls no webhook
+            return list(objs)
         self.calls.append(asyncio.get_running_loop().create_future())
         await self.calls[-1]
         return [{**one, "apiVersion": target.api_version} for one in objs]

@@ -19,6 +19,7 @@ from apiserver.registry.metadata import with_changed_condition
 from apiserver.webhooks.services import SERVICE_LABEL, SERVICES, SLICES
 from component_base.clock import Clock
 from component_base.tallies import Counter, Gauge
+from kinds.apiregistration.api_service import LOCAL
 
 log = logging.getLogger(__name__)
 
@@ -35,7 +36,6 @@ def available(status: str, reason: str, message: str) -> Obj:
     return {"type": "Available", "status": status, "reason": reason, "message": message}
 
 
-LOCAL = available("True", "Local", "Local APIServices are always available")
 PASSED = available("True", "Passed", "all checks passed")
 
 

@@ -223,12 +223,10 @@ class Registration:
         self._catalog.on_change(self._changed.set)
         await self._objects.synced(APISERVICES)
         self._objects.on_change(APISERVICES, lambda old, new: self._changed.set())
-        starting = True
         while True:
             self._changed.clear()
             try:
-                await self._sync(starting)
-                starting = False
+                await self._sync(starting=not self.complete.is_set())
                 self.complete.set()
             except StatusError as error:
                 log.warning("keeping the APIServices of this server: %s; trying again", error)

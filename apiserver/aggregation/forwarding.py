@@ -12,7 +12,7 @@ from apimachinery.errors import StatusError
 from apiserver.aggregation.backends import AggregatedServer
 from apiserver.ports import User
 from apiserver.proxy import forward
-from apiserver.proxy.forward import HOP, forwarded, join, while_present
+from apiserver.proxy.forward import Headers, join, while_present
 from apiserver.proxy.target import DIAL_SECONDS, ProxyTarget, TlsClients
 from apiserver.request.exchange import TEXT, Exchange
 from apiserver.request.head import uri_of
@@ -44,14 +44,14 @@ class Forwarder:
         exchange.scope = {**exchange.scope, "headers": [one for one in headers if not self._claims(one[0].lower())]}
         if exchange.on_begin is not None:
             exchange.on_begin()  # the other server does the work of a watch from here on
+        target = ProxyTarget(address.host, address.port, path=uri_of(exchange.scope))
         try:
             if exchange.scope.get("extensions", {}).get("skiff.upgrade") is not None:
-                target = ProxyTarget(address.host, address.port, path=uri_of(exchange.scope))
                 far = await self._transport.open(backend, address)
                 exchange.started = True
                 await join(far, exchange.scope, target, identity(exchange.user))
             else:
-                await self._forward(backend, address, exchange)
+                await self._forward(backend, target, exchange)
         except Unreachable as error:
             await refuse(exchange, f"error trying to reach service: {error}")
 
@@ -59,25 +59,14 @@ class Forwarder:
         """Whether the header would tell the other server who the user is."""
         return name in self._names or name.startswith(self._prefixes)
 
-    async def _forward(self, backend: AggregatedServer, address: Address, exchange: Exchange) -> None:
+    async def _forward(self, backend: AggregatedServer, target: ProxyTarget, exchange: Exchange) -> None:
         client = await self._transport.client(backend)
-        scope = exchange.scope
-        headers = [(name, value) for name, value in forwarded(scope["headers"]) if name not in HOP]
-        headers.append((b"host", address.authority.encode()))
-        headers += identity(exchange.user)
-        if scope.get("client"):
-            headers.append((b"x-forwarded-for", str(scope["client"][0]).encode()))
-        request = client.build_request(
-            exchange.method,
-            f"https://{address.authority}{uri_of(exchange.scope)}",
-            headers=headers,
-            content=forward.body_of(exchange.scope, exchange.receive),
-            extensions={"sni_hostname": backend.server_name},
-        )
+        request = forward.request_to(client, target, exchange.scope, exchange.receive, identity(exchange.user))
+        request.extensions["sni_hostname"] = backend.server_name
         try:
             response = await client.send(request, stream=True)
         except (httpx.TransportError, OSError) as error:
-            raise Unreachable(describe(error, address.authority, backend.server_name)) from error
+            raise Unreachable(describe(error, target.authority, backend.server_name)) from error
         exchange.started, exchange.status = True, response.status_code
 
         async def send(message: MutableMapping[str, Any]) -> None:
@@ -97,7 +86,6 @@ async def refuse(exchange: Exchange, why: str) -> None:
 
 #: Longer than the pause between two health checks, so that they share a connection: a new one costs a TLS handshake.
 IDLE_SECONDS = 90.0
-Headers = list[tuple[bytes, bytes]]
 
 
 class Unreachable(Exception):

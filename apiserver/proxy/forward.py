@@ -24,17 +24,7 @@ async def forward(
 ) -> None:
     """Raises StatusError only before the answer has begun. Links in pages get `prefix` in front."""
     client = await transport.client(target)
-    headers = [(name, value) for name, value in forwarded(scope["headers"]) if name.lower() not in HOP]
-    headers.append((b"host", target.authority.encode()))
-    if scope.get("client"):
-        headers.append((b"x-forwarded-for", str(scope["client"][0]).encode()))
-    headers.append((b"x-forwarded-uri", scope["raw_path"]))
-    request = client.build_request(
-        scope["method"],
-        f"{target.scheme}://{target.authority}{target.path}",
-        headers=headers,
-        content=body_of(scope, receive),
-    )
+    request = request_to(client, target, scope, receive, [(b"x-forwarded-uri", scope["raw_path"])])
     try:
         response = await client.send(request, stream=True)
     except httpx.TransportError as error:
@@ -73,12 +63,18 @@ async def relay(response: httpx.Response, send: Send, links: Links | None = None
     await send({"type": "http.response.body", "body": page.end() if page is not None else b""})
 
 
-def body_of(scope: Scope, receive: Receive) -> AsyncIterator[bytes] | None:
-    """The request's body as a stream, None if it has none."""
-    headers = dict(scope["headers"])
-    if headers.get(b"content-length", b"0") == b"0" and b"transfer-encoding" not in headers:
-        return None
-    return _body(receive)
+def request_to(
+    client: httpx.AsyncClient, target: ProxyTarget, scope: Scope, receive: Receive, extra: Headers
+) -> httpx.Request:
+    """The client's request as `target` gets it, with `extra` headers. Its body is a stream."""
+    headers = [(name, value) for name, value in forwarded(scope["headers"]) if name.lower() not in HOP]
+    headers.append((b"host", target.authority.encode()))
+    if scope.get("client"):
+        headers.append((b"x-forwarded-for", str(scope["client"][0]).encode()))
+    given = dict(scope["headers"])
+    has_body = given.get(b"content-length", b"0") != b"0" or b"transfer-encoding" in given
+    url, body = f"{target.scheme}://{target.authority}{target.path}", _body(receive) if has_body else None
+    return client.build_request(scope["method"], url, headers=headers + extra, content=body)
 
 
 async def _body(receive: Receive) -> AsyncIterator[bytes]:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from apiserver.ports import Connector, Objects
 from apiserver.proxy import logs
 from apiserver.proxy.connections import container_path, port_forward_path, relay, stream
-from apiserver.proxy.target import Addressing, Locator, Transport
+from apiserver.proxy.target import Locator, Transport
 from component_base.flags import FlagSet, Values
 from component_base.rng import Rng, system_rng
 
@@ -30,8 +30,7 @@ def build(values: Values, objects: Objects, rng: Rng | None = None) -> Proxies:
     """Raises FileNotFoundError or ssl.SSLError if certificate and key are missing or do not match."""
     names = "kubelet-client-certificate", "kubelet-client-key", "kubelet-certificate-authority"
     transport = Transport(*(values[name] for name in names))
-    addressing = Addressing(values["kubelet-preferred-address-types"], values["kubelet-port"])
-    locator = Locator(objects, addressing, rng or system_rng())
+    locator = Locator(objects, values["kubelet-preferred-address-types"], values["kubelet-port"], rng or system_rng())
     connectors: dict[tuple[str, str], Connector] = {
         ("pods", "log"): partial(logs.answer, locator, transport),
         ("pods", "exec"): partial(stream, locator, transport, container_path),

@@ -35,20 +35,14 @@ class ProxyTarget(Address):
         return describe(error, self.authority, self.host)
 
 
-@dataclass(frozen=True, slots=True)
-class Addressing:
-    """The preferred types of node addresses in order, and the kubelet's port if the node's status does not give one."""
-
-    types: Sequence[str] = ("InternalIP", "ExternalIP", "Hostname")
-    port: int = 10250
-
-
 class Locator:
     """Finds nodes, pods and services. Raises StatusError with the reason if one cannot be used."""
 
-    def __init__(self, objects: Objects, addressing: Addressing, rng: Rng) -> None:
+    def __init__(self, objects: Objects, address_types: Sequence[str], kubelet_port: int, rng: Rng) -> None:
+        """`address_types` of nodes, the preferred one first; `kubelet_port` for nodes whose status gives none."""
         self._objects = objects
-        self._addressing = addressing
+        self._address_types = address_types
+        self._kubelet_port = kubelet_port
         self._rng = rng
 
     async def pod(self, namespace: str, name: str) -> Obj:
@@ -58,10 +52,8 @@ class Locator:
         node = await self._objects.needed(require("v1", "nodes"), "", node_name)
         status = node.get("status") or {}
         endpoint = (status.get("daemonEndpoints") or {}).get("kubeletEndpoint") or {}
-        port = endpoint.get("Port") or self._addressing.port
-        return ProxyTarget(
-            preferred_address(status.get("addresses") or (), self._addressing.types), port, is_kubelet=True
-        )
+        port = endpoint.get("Port") or self._kubelet_port
+        return ProxyTarget(preferred_address(status.get("addresses") or (), self._address_types), port, is_kubelet=True)
 
     async def node(self, identifier: str) -> ProxyTarget:
         """Finds the node for `name`, `name:port` or `scheme:name:port`."""

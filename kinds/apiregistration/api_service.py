@@ -6,19 +6,14 @@ from apimachinery.fields import SPEC, Errors, Path, invalid, quote, required
 from apimachinery.kind import BY_AUTHORS, Kind, Rules
 from kinds.parts.cells import AGE, NAME, Cells
 
+LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "Local APIServices are always available"}
+
 
 def make_available(obj: Obj, now: str) -> None:
     """This server answers every APIService that names no Service, so these are always available."""
     if (obj.get("spec") or {}).get("service") is not None:
         return
-    condition = {
-        "type": "Available",
-        "status": "True",
-        "lastTransitionTime": now,
-        "reason": "Local",
-        "message": "Local APIServices are always available",
-    }
-    obj["status"] = {"conditions": [condition]}
+    obj["status"] = {"conditions": [{**LOCAL, "lastTransitionTime": now}]}
 
 
 def validate(obj: Obj) -> Errors:

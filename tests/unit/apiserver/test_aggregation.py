@@ -14,7 +14,7 @@ import pytest
 
 from apimachinery import Obj, errors
 from apiserver.aggregation import backends as registration
-from apiserver.aggregation.availability import LOCAL, PASSED, Availability, available, unreachable
+from apiserver.aggregation.availability import PASSED, Availability, available, unreachable
 from apiserver.aggregation.backends import AggregatedServer, Backends, backend_of
 from apiserver.aggregation.documents import STALE, RemoteDiscovery, RemoteOpenApi, added
 from apiserver.aggregation.forwarding import BackendTransport, Forwarder, escaped, identity
@@ -26,6 +26,7 @@ from apiserver.proxy.target import Transport
 from apiserver.registry.metadata import with_changed_condition
 from apiserver.request.exchange import Exchange
 from apiserver.webhooks.services import Address
+from kinds.apiregistration.api_service import LOCAL
 from serving.client_certificates import HeaderNames
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects

@@ -7,7 +7,8 @@ from typing import Any
 import httpx
 import pytest
 
-from apiserver.proxy.forward import body_of, relay
+from apiserver.proxy.forward import relay, request_to
+from apiserver.proxy.target import ProxyTarget
 from serving.host import HttpServer
 
 
@@ -33,8 +34,11 @@ async def test_an_upload() -> None:
     messages = asyncio.Queue[Any]()
     messages.put_nowait({"type": "http.request", "body": b"half", "more_body": True})
     messages.put_nowait({"type": "http.disconnect"})
-    body = body_of({"headers": [(b"transfer-encoding", b"chunked")]}, messages.get)
-    assert body is not None
+    scope = {"method": "PUT", "headers": [(b"transfer-encoding", b"chunked")]}
+    async with httpx.AsyncClient(trust_env=False) as client:
+        request = request_to(client, ProxyTarget("pod", 80), scope, messages.get, [])
+    assert isinstance(request.stream, httpx.AsyncByteStream)
+    body = aiter(request.stream)
     assert await anext(body) == b"half"
     with pytest.raises(httpx.TransportError):
         await anext(body)

@@ -23,7 +23,7 @@ from apiserver.proxy.connections import relay
 from apiserver.proxy.forward import forwarded
 from apiserver.proxy.logs import kubelet_query
 from apiserver.proxy.options import Proxies
-from apiserver.proxy.target import Addressing, Locator, ProxyTarget, Transport, choose_container
+from apiserver.proxy.target import Locator, ProxyTarget, Transport, choose_container
 from apiserver.request.exchange import Exchange
 from apiserver.verbs.connect import connect
 from component_base.flags import FlagSet
@@ -357,7 +357,7 @@ class TestRelays:
         nodes = {"fair": "10.0.0.9", "mapped": "::ffff:127.0.0.1", "named": "localhost"}
         for name, ip in nodes.items():
             objects.put("nodes", name, status={"addresses": [{"type": "InternalIP", "address": ip}]})
-        return Locator(objects, Addressing(), seeded(1))
+        return Locator(objects, ("InternalIP", "ExternalIP", "Hostname"), 10250, seeded(1))
 
     async def test_pods(self, locator: Locator) -> None:
         target = await locator.pod_port("web", "p")

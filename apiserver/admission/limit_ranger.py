@@ -34,21 +34,21 @@ class LimitRanger(Plugin):
             if problems := list(judge(request.new, one)):
                 raise refuse(request, aggregate(problems))
 
-    def _applying(self, request: AdmissionRequest) -> Iterator[Obj]:
-        """The LimitRanges of the namespace; none if this request cannot change anything they limit."""
+    def _applying(self, request: AdmissionRequest) -> Iterator[list[Obj]]:
+        """The limits of each LimitRange of the namespace; none if this request cannot change anything they limit."""
         if request.info.plural == "pods" and request.operation is Operation.UPDATE and not request.subresource:
             return
         if request.old is not None and "deletionTimestamp" in request.old["metadata"]:
             return
         for stored in self._objects.list(require("v1", "limitranges"), request.namespace):
-            yield {"limits": (stored.get("spec") or {}).get("limits") or []}
+            yield (stored.get("spec") or {}).get("limits") or []
 
 
-def set_defaults(pod: Obj, limit_range: Obj) -> None:
+def set_defaults(pod: Obj, limit_range: list[Obj]) -> None:
     """Merges the defaults of all container limits of one LimitRange before it applies them, as upstream does."""
     requests: dict[str, Any] = {}
     limits: dict[str, Any] = {}
-    for limit in limit_range["limits"]:
+    for limit in limit_range:
         if limit.get("type") == "Container":
             requests |= limit.get("defaultRequest") or {}
             limits |= limit.get("default") or {}
@@ -68,9 +68,9 @@ def set_defaults(pod: Obj, limit_range: Obj) -> None:
         pod["metadata"]["annotations"] = {**(pod["metadata"].get("annotations") or {}), ANNOTATION: text}
 
 
-def judge_pod(pod: Obj, limit_range: Obj) -> Iterator[str]:
+def judge_pod(pod: Obj, limit_range: list[Obj]) -> Iterator[str]:
     spec = pod.get("spec") or {}
-    for limit in limit_range["limits"]:
+    for limit in limit_range:
         if limit.get("type") == "Container":
             for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ())):
                 resources = container.get("resources") or {}
@@ -80,9 +80,9 @@ def judge_pod(pod: Obj, limit_range: Obj) -> Iterator[str]:
             yield from _judge(limit, requests, pod_resources.limits(pod, with_overhead=False))
 
 
-def judge_claim(claim: Obj, limit_range: Obj) -> Iterator[str]:
+def judge_claim(claim: Obj, limit_range: list[Obj]) -> Iterator[str]:
     requests = amounts(((claim.get("spec") or {}).get("resources") or {}).get("requests"))
-    for limit in limit_range["limits"]:
+    for limit in limit_range:
         if limit.get("type") == "PersistentVolumeClaim":
             yield from _judge(limit, requests, None)
 

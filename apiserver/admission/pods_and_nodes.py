@@ -15,7 +15,7 @@ from collections.abc import Mapping
 from apimachinery import Obj, errors, names
 from apimachinery.errors import StatusError
 from apimachinery.fields import Path, invalid, quote
-from apimachinery.quantity import Quantity
+from apimachinery.quantity import ZERO, Quantity
 from apiserver.admission.chain import CORE, PODS, Plugin, refuse
 from apiserver.admission.namespaces import find_namespace
 from apiserver.admission.tolerations import NOT_READY
@@ -65,7 +65,6 @@ class PodTopologyLabels(Plugin):
 
 
 _OS = "kubernetes.io/os"
-_NONE = Quantity.parse("0")
 
 
 class _AsksNode(Plugin):
@@ -95,7 +94,7 @@ class PodResizeValidator(_AsksNode):
         wanted, there = requests(pod), amounts((node.get("status") or {}).get("allocatable"))
         short = []
         for resource, count in (("cpu", Quantity.milli_value), ("memory", Quantity.value)):
-            asked, has = wanted.get(resource, _NONE), there.get(resource, _NONE)
+            asked, has = wanted.get(resource, ZERO), there.get(resource, ZERO)
             if asked > has:
                 short.append(f"{resource}, requested: {count(asked)}, allocatable: {count(has)}")
         if short:

@@ -10,7 +10,6 @@ from math import inf
 from typing import Any
 
 import msgspec
-from msgspec import Struct
 
 from apimachinery import Obj, errors
 from apimachinery.fields import Path, aggregate
@@ -18,7 +17,7 @@ from apiserver.admission.chain import PODS, Parts, Plugin
 from apiserver.admission.namespaces import find_namespace
 from apiserver.ports import AdmissionRequest, Operation
 from kinds.parts.amounts import is_extended
-from kinds.podspec import placement, resources
+from kinds.podspec import node_matching, placement, resources
 from serving.config_file import Strict, decode
 
 NOT_READY = "node.kubernetes.io/not-ready"
@@ -67,12 +66,9 @@ class ExtendedResourceToleration(Plugin):
             spec["tolerations"] = [*present, *msgspec.to_builtins(added)]
 
 
-class Toleration(Struct, frozen=True, omit_defaults=True):
-    key: str = ""
+class Toleration(node_matching.Toleration, frozen=True):
+    #: Stays absent if the pod has none.
     operator: str = ""
-    value: str = ""
-    effect: str = ""
-    tolerationSeconds: int | None = None
 
 
 #: Key, effect, operator and value.

@@ -148,9 +148,7 @@ class NodeGraph:
             yield from found
 
     def _volume_changed(self, old: Obj | None, new: Obj | None) -> None:
-        present = new or old
-        assert present is not None
-        name = present["metadata"]["name"]
+        name = (new or old or {})["metadata"]["name"]
         for secret in self._secrets_of_volume.pop(name, set()):
             volumes = self._volumes_of_secret[secret]
             volumes.discard(name)

@@ -89,9 +89,7 @@ class RbacIndex:
 
     def _role_changed(self, old: Obj | None, new: Obj | None) -> None:
         self.generation += 1
-        present = new or old
-        assert present is not None
-        metadata = present["metadata"]
+        metadata = (new or old or {})["metadata"]
         key = (metadata.get("namespace", ""), metadata["name"])
         if new is None:
             self._rules.pop(key, None)

@@ -12,7 +12,7 @@ from apimachinery import Obj
 from apimachinery.errors import tolerate
 from controller_manager.views import AnyObject
 from kubeclient.informer import Informers
-from kubeclient.rest import RestClient
+from kubeclient.rest import APPLY, RestClient
 from kubeclient.runner import Syncer
 
 if TYPE_CHECKING:
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 MANAGER = "validatingadmissionpolicy-status"
-_APPLY = "application/apply-patch+yaml"
 
 
 class PolicyStatusController(Syncer):
@@ -45,7 +44,7 @@ class PolicyStatusController(Syncer):
         kind = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingAdmissionPolicy"}
         body = {**kind, "metadata": {"name": key}, "status": status}
         params = {"fieldManager": MANAGER, "force": "true"}
-        await self._client.patch(f"{POLICIES}/{key}/status", body, _APPLY, params)
+        await self._client.patch(f"{POLICIES}/{key}/status", body, APPLY, params)
         return None
 
     async def _warnings(self, policy: Obj) -> list[Obj]:

@@ -103,7 +103,6 @@ class RequestCleaner(Controller):
 
     def __init__(self, informers: Informers, collection: str = COLLECTION) -> None:
         self.name = "csrcleaner" if collection == COLLECTION else "podcertificaterequest-cleaner"
-        self._collection = collection
         #: When each certificate was seen first.
         self._issued: dict[str, float] = {}
         self.followed = self._requests = informers.of(collection, CertificateSigningRequest)
@@ -115,7 +114,7 @@ class RequestCleaner(Controller):
             return NOTHING
         decided = next((one for one in reversed(found.status.conditions) if one.type in DECISIONS), None)
         since, kept = timestamps.parse_or(found.metadata.creationTimestamp, now), PENDING_SECONDS
-        if self._collection == POD_REQUESTS:
+        if self._requests.path == POD_REQUESTS:
             kept = POD_SECONDS
         elif found.status.certificate:  # whoever asked for it still has to fetch it
             since, kept = self._issued.setdefault(key, now), DECIDED_SECONDS
@@ -125,4 +124,4 @@ class RequestCleaner(Controller):
         left = since + kept - now
         if left > 0:
             return Plan(requeue_after=left + 1)
-        return Plan([[Delete(found.metadata.path(self._collection), found.metadata.uid)]])
+        return Plan([[Delete(found.metadata.path(self._requests.path), found.metadata.uid)]])

@@ -5,9 +5,9 @@ import copy
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, FieldError, Path, forbidden, invalid, not_supported, required
 from apimachinery.kind import Kind, Rules
-from apimachinery.quantity import Quantity
+from apimachinery.quantity import ZERO, Quantity
 from kinds.core.persistent_volume import CLASS_ANNOTATION, OLD_CLASS, class_of, old_annotations, phase
-from kinds.parts.amounts import ZERO, is_native
+from kinds.parts.amounts import is_native
 from kinds.parts.cells import AGE, NAME, Cells, access_modes
 from kinds.parts.fields import differences, same
 from kinds.parts.metadata import IMMUTABLE, immutable

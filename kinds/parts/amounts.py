@@ -6,11 +6,10 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, duplicate, forbidden, invalid, not_found, not_supported, required
-from apimachinery.quantity import Quantity
+from apimachinery.quantity import ZERO, Quantity
 from kinds.parts.metadata import NOT_NEGATIVE, POSITIVE
 
 NameRule = Callable[[str, Path], Errors]
-ZERO = Quantity.parse("0")
 CONTAINER = frozenset({"cpu", "memory", "ephemeral-storage"})
 INTEGERS = {
     "pods", "resourcequotas", "services", "replicationcontrollers", "secrets", "configmaps", "persistentvolumeclaims",

@@ -4,8 +4,7 @@ from collections.abc import Sequence
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, FieldError, Path, duplicate, forbidden, invalid, required
-from apimachinery.quantity import Quantity
-from kinds.parts.amounts import ZERO
+from apimachinery.quantity import ZERO, Quantity
 from kinds.parts.field_rules import TypeRules
 from kinds.parts.formats import unreserved_path
 from kinds.parts.signers import longest

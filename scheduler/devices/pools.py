@@ -4,14 +4,13 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from apimachinery.quantity import Quantity
+from apimachinery.quantity import ZERO, Quantity
 from kubeclient.agreements.devices import Device, DeviceId, DeviceResult, ResourceSlice, SliceSpec
 
 #: By the names of a set and of a counter in it.
 Counters = Mapping[tuple[str, str], Quantity]
 #: By the names of capacities.
 Amounts = Mapping[str, Quantity]
-NONE = Quantity.of(0)
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -61,7 +60,7 @@ class InUse:
             users[one.id] += step
             if one.shareID:
                 taken = self.shares.setdefault(one.id, {})
-                taken |= {name: taken.get(name, NONE) + amount for name, amount in amounts.items()}
+                taken |= {name: taken.get(name, ZERO) + amount for name, amount in amounts.items()}
                 if not users[one.id]:
                     del self.shares[one.id]
             if not users[one.id]:
@@ -138,7 +137,7 @@ def consumed_counters(devices: Iterable[Device]) -> Counters:
         for use in device.consumesCounters:
             for name, counter in use.counters.items():
                 key = (use.counterSet, name)
-                total[key] = total.get(key, NONE) + Quantity.parse(counter["value"])
+                total[key] = total.get(key, ZERO) + Quantity.parse(counter["value"])
     return total
 
 

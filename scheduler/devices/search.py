@@ -11,10 +11,10 @@ from dataclasses import dataclass, field
 import msgspec
 
 from apimachinery import Obj
-from apimachinery.quantity import Quantity
+from apimachinery.quantity import ZERO, Quantity
 from component_base.rng import uuid4
 from kubeclient.agreements.devices import Constraint, DeviceClass, DeviceSubRequest, ResourceClaim
-from scheduler.devices.pools import NONE, Amounts, Counters, InUse, Offer, Pool, consumed_capacity, consumed_counters
+from scheduler.devices.pools import Amounts, Counters, InUse, Offer, Pool, consumed_capacity, consumed_counters
 
 MAX_RESULTS = 32
 #: Each request may look at each device of a node once. Beyond that, so many devices are tried for a pod, on all nodes
@@ -172,7 +172,7 @@ class Search:
         amounts = consumed_capacity(requests, offer) if requests or several else {}
         others = [self.used.shares.get(offer.id, {}), *(other.consumed for other in users)]
         for name, amount in (amounts or {}).items():
-            if sum((other.get(name, NONE) for other in others), amount) > Quantity.parse(
+            if sum((other.get(name, ZERO) for other in others), amount) > Quantity.parse(
                 device.capacity[name]["value"]
             ):
                 return None
@@ -190,7 +190,7 @@ class Search:
             return True  # its first user has taken them
         pool[offer.id] = offer
         needed = consumed_counters(one.device for one in pool.values() if one.id not in self.used.shares)
-        return all(needed.get(key, NONE) <= left for key, left in self.free_counters(offer.pool).items())
+        return all(needed.get(key, ZERO) <= left for key, left in self.free_counters(offer.pool).items())
 
 
 def _agree(constraint: Constraint, chosen: Sequence[Chosen]) -> bool:

@@ -8,17 +8,13 @@ from collections.abc import Mapping
 from apimachinery.cel import ast, literals, types
 from apimachinery.cel.errors import CelCompileError, Issue
 from apimachinery.cel.lexer import issue
-from apimachinery.cel.library import Function
+from apimachinery.cel.library import Functions
 from apimachinery.cel.types import DYN, ERROR, CelKind, ObjectTypes, Type, Unifier, is_optional, list_of, optional_of
 from apimachinery.cel.values import PLAIN
 
 
 def check(
-    text: str,
-    tree: ast.CelNode,
-    variables: Mapping[str, Type],
-    functions: Mapping[str, Function],
-    provider: ObjectTypes,
+    text: str, tree: ast.CelNode, variables: Mapping[str, Type], functions: Functions, provider: ObjectTypes
 ) -> Type:
     """The type of the whole expression. Raises CelCompileError with all errors."""
     checker = Checker(text, variables, functions, provider)
@@ -35,9 +31,7 @@ def check(
 class Checker:
     """One pass over one tree."""
 
-    def __init__(
-        self, text: str, variables: Mapping[str, Type], functions: Mapping[str, Function], provider: ObjectTypes
-    ) -> None:
+    def __init__(self, text: str, variables: Mapping[str, Type], functions: Functions, provider: ObjectTypes) -> None:
         self.issues: list[Issue] = []
         self._text = text
         self._variables = variables
@@ -151,18 +145,18 @@ class Checker:
                 node.target = None
             else:
                 self.check(node.target)
-        function = self._functions.get(node.function.removeprefix("."))
-        if function is None:
+        function = node.function.removeprefix(".")
+        if function not in self._functions:
             self._undeclared(node, node.function)
             return
         self._resolve(node, function)
 
-    def _resolve(self, node: ast.Call, function: Function) -> None:
+    def _resolve(self, node: ast.Call, function: str) -> None:
         operands = node.args if node.target is None else [node.target, *node.args]
         given = tuple(operand.type for operand in operands)
         result: Type | None = None
         node.overloads = []
-        for overload in function.overloads:
+        for overload in self._functions[function]:
             if overload.member != (node.target is not None) or len(overload.params) != len(given):
                 continue
             wanted, gives = self._instance(overload.params, overload.result)
@@ -179,7 +173,7 @@ class Checker:
             return
         shown = [str(self._unifier.substitute(each, to_dyn=True)) for each in given]
         signature = f"{shown[0]}.({', '.join(shown[1:])})" if node.target is not None else f"({', '.join(shown)})"
-        self._complain(node.offset, f"found no matching overload for '{function.name}' applied to '{signature}'")
+        self._complain(node.offset, f"found no matching overload for '{function}' applied to '{signature}'")
         node.type = ERROR
 
     def _instance(self, params: tuple[Type, ...], result: Type) -> tuple[tuple[Type, ...], Type]:

@@ -8,7 +8,7 @@ from apimachinery.cel.ast import DEEPEST, CelNode
 from apimachinery.cel.checker import check
 from apimachinery.cel.errors import CelError, CostExceeded, OutOfBudget
 from apimachinery.cel.lexer import wrong
-from apimachinery.cel.library import Function, Library, Overload
+from apimachinery.cel.library import Functions, Library, Overload
 from apimachinery.cel.parser import parse
 from apimachinery.cel.plan import BUDGET, Frame, Planner
 from apimachinery.cel.types import ObjectTypes, Type
@@ -109,11 +109,11 @@ class Program:
 
 
 @lru_cache(maxsize=64)
-def _functions(more: tuple[Library, ...]) -> Mapping[str, Function]:
+def _functions(more: tuple[Library, ...]) -> Functions:
     from apimachinery.cel.libraries import everywhere
 
-    functions: dict[str, Function] = {}
-    overloads: list[Overload] = [one for library in (*everywhere.LIBRARIES, *more) for one in library.overloads]
-    for overload in overloads:
-        functions.setdefault(overload.function, Function(overload.function)).overloads.append(overload)
+    functions: dict[str, list[Overload]] = {}
+    for library in (*everywhere.LIBRARIES, *more):
+        for overload in library.overloads:
+            functions.setdefault(overload.function, []).append(overload)
     return functions

@@ -5,7 +5,7 @@ A function is registered in a `Library` with its signature in CEL's notation, `c
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -32,12 +32,8 @@ class Overload:
     cost: int | Cost
 
 
-class Function:
-    """All overloads of a name."""
-
-    def __init__(self, name: str) -> None:
-        self.name = name
-        self.overloads: list[Overload] = []
+#: All overloads, by the name of their function.
+Functions = Mapping[str, Sequence[Overload]]
 
 
 class Library:

@@ -1,5 +1,6 @@
 """Builds the tree from tokens by precedence climbing, and expands macros on the way."""
 
+from collections.abc import Iterator
 from typing import NoReturn
 
 from apimachinery.cel import ast, macros
@@ -242,34 +243,30 @@ class _Parser:
         self._expect(")")
         return args
 
+    def _items(self, closing: str) -> Iterator[bool]:
+        """Reads the commas and the `closing` mark. Before each item, yields whether it has a question mark."""
+        self._take(",")
+        while not self._take(closing):
+            yield self._take("?")
+            if not self._take(","):
+                self._expect(closing)
+                return
+
     def _list(self, offset: int) -> ast.CelNode:
         elements: list[ast.CelNode] = []
         optional: set[int] = set()
-        while not self._take("]"):
-            if elements or self._next.text == ",":
-                self._expect(",")
-                if self._take("]"):
-                    break
-            if self._take("?"):
+        for is_optional in self._items("]"):
+            if is_optional:
                 optional.add(len(elements))
             elements.append(self._expression())
-            if self._next.text not in {",", "]"} or self._next.kind != "mark":
-                self._expect("]")
         return ast.ListNode(offset, elements, frozenset(optional))
 
     def _entries(self, *, fields: bool) -> list[ast.MapEntry]:
         entries: list[ast.MapEntry] = []
-        while not self._take("}"):
-            if entries or self._next.text == ",":
-                self._expect(",")
-                if self._take("}"):
-                    break
-            optional = self._take("?")
+        for is_optional in self._items("}"):
             key = self._field() if fields else self._expression()
             colon = self._expect(":")
-            entries.append(ast.MapEntry(colon.offset, key, self._expression(), optional=optional))
-            if self._next.text not in {",", "}"} or self._next.kind != "mark":
-                self._expect("}")
+            entries.append(ast.MapEntry(colon.offset, key, self._expression(), is_optional))
         return entries
 
     def _field(self) -> ast.CelNode:

@@ -83,9 +83,9 @@ class Planner:
 
     def _select(self, node: ast.Select) -> Planned:
         if not node.key:
-            named = TYPE_NAMES.get(_joined(node))
+            named = TYPE_NAMES.get(ast.qualified(node))
             if named is None:
-                return _variable(_joined(node)), 1
+                return _variable(ast.qualified(node)), 1
             constant = named.params[0]
             return (lambda frame: constant), 1
         keys = [node.key]
@@ -314,12 +314,6 @@ class Planner:
 
 
 _KEYS = frozenset({str, int, bool, UInt})
-
-
-def _joined(node: ast.Select) -> str:
-    operand = node.operand
-    head = _joined(operand) if isinstance(operand, ast.Select) else getattr(operand, "name", "")
-    return f"{head}.{node.field}"
 
 
 def _variable(name: str) -> Run:

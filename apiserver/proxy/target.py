@@ -151,7 +151,7 @@ def split_identifier(identifier: str, word: str) -> tuple[str, str, str]:
 
 
 def port_number(text: str) -> int:
-    if not text.isdigit() or not 0 < int(text) < 65536:
+    if not text.isdigit() or not 0 < (int64(text) or 0) < 65536:
         raise errors.bad_request(f'invalid port "{text}"')
     return int(text)
 

@@ -381,6 +381,11 @@ class TestRelays:
             await locator.service_port("web", identifier)
         assert (caught.value.code, caught.value.message) == (code, message)
 
+    @pytest.mark.parametrize("port", ["0", "65536", "+80", "8\u00b2", pytest.param("9" * 5000, id="long")])
+    async def test_a_port_that_is_none_is_a_bad_request(self, locator: Locator, port: str) -> None:
+        with pytest.raises(StatusError, match="invalid port"):
+            await locator.pod_port("web", f"p:{port}")
+
     async def test_not_to_addresses_that_trust_us(self, locator: Locator) -> None:
         with pytest.raises(StatusError, match="address not allowed"):
             await locator.pod_port("web", "evil:80")

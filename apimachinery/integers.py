@@ -9,6 +9,8 @@ _LONGEST: Final = 64
 
 #: The largest number that fields of type int64 can have.
 MAX_INT64: Final = (1 << 63) - 1
+#: The first number that does not fit into 64 bits.
+BEYOND: Final = 1 << 64
 
 
 def fits_int64(value: int) -> bool:
@@ -22,3 +24,8 @@ def int64(text: str) -> int | None:
         return None
     value = int(text)
     return value if fits_int64(value) else None
+
+
+def natural(text: str) -> int | None:
+    """None unless the text has only ASCII digits; at most BEYOND. `int` refuses some texts that `isdigit` takes."""
+    return min(int(text.lstrip("0")[:21] or 0), BEYOND) if text.isascii() and text.isdigit() else None

@@ -7,6 +7,7 @@ import ipaddress
 import re
 from collections.abc import Callable
 
+from apimachinery.integers import natural
 from component_base.short_texts import cached_if_short
 
 Check = Callable[[str], list[str]]
@@ -223,11 +224,9 @@ def canonical_ip_address(value: str) -> list[str]:
 def cidr(value: str) -> list[str]:
     """A network in a field that is older than strict parsing."""
     sentence = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
-    address, slash, length = value.partition("/")
+    address, _, length = value.partition("/")
     complaints = ip_address(address)
-    if not slash or not (length.isascii() and length.isdigit()) or complaints == [IP_SENTENCE]:
-        return [sentence]
-    if int(length) > (128 if ":" in address else 32):
+    if (bits := natural(length)) is None or bits > (128 if ":" in address else 32) or complaints == [IP_SENTENCE]:
         return [sentence]
     if complaints == ["must not have leading 0s"] or (len(length) > 1 and length.startswith("0")):
         return ["must not have leading 0s in IP or prefix length"]

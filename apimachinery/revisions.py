@@ -1,16 +1,12 @@
 """Resource versions as clients send them: revisions of the store, as decimal numbers of 64 bits."""
 
 from apimachinery.fields import quote
-
-_BEYOND = 1 << 64
+from apimachinery.integers import BEYOND, natural
 
 
 def parse(text: str) -> int:
     """Raises ValueError in upstream's words."""
-    wrong = "invalid syntax"
-    if text.isascii() and text.isdigit():
-        digits = text.lstrip("0") or "0"
-        if len(digits) <= 20 and int(digits) < _BEYOND:
-            return int(digits)
-        wrong = "value out of range"
+    if (number := natural(text)) is not None and number < BEYOND:
+        return number
+    wrong = "invalid syntax" if number is None else "value out of range"
     raise ValueError(f"strconv.ParseUint: parsing {quote(text)}: {wrong}")

@@ -9,6 +9,7 @@ import msgspec
 from msgspec import Struct
 
 from apimachinery import timestamps
+from apimachinery.integers import natural
 from kinds.podspec import node_matching
 from kinds.podspec.node_matching import NodeSelector, Toleration
 from kubeclient import views
@@ -467,5 +468,5 @@ def scaled(value: int | str, total: int, *, round_up: bool) -> int:
     """The count itself, or for `"25%"` the part of `total`. Validation has refused all other texts."""
     if isinstance(value, int):
         return value
-    product = int(value.removesuffix("%")) * total
+    product = (natural(value.removesuffix("%")) or 0) * total
     return -(-product // 100) if round_up else product // 100

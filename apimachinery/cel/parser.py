@@ -245,7 +245,9 @@ class _Parser:
 
     def _items(self, closing: str) -> Iterator[bool]:
         """Reads the commas and the `closing` mark. Before each item, yields whether it has a question mark."""
-        self._take(",")
+        if self._take(","):  # the grammar allows a comma without any item
+            self._expect(closing)
+            return
         while not self._take(closing):
             yield self._take("?")
             if not self._take(","):

@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterator
 
+from apimachinery.integers import natural
 from apiserver.catalog import Catalog
 from apiserver.flowcontrol.allocation import Seats
 from apiserver.flowcontrol.configuration import Configuration
@@ -40,10 +41,7 @@ class FlowControl:
             entries = feed.cache(info).entries
             if not entries:
                 return 0
-            count = len(entries)
-            limit = exchange.query.get("limit", "")
-            if limit.isdigit() and int(limit):
-                count = min(count, int(limit))
+            count = min(len(entries), natural(exchange.query.get("limit", "")) or len(entries))
             return count * len(entries.peekitem(0)[1].data)
 
         self.gate = Gate(configuration, clock, values["request-timeout"], sizes)

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 
 from apimachinery import Obj, errors
-from apimachinery.integers import int64
+from apimachinery.integers import int64, natural
 from apiserver import destinations
 from apiserver.ports import Objects
 from apiserver.webhooks.services import Address, describe, port_name
@@ -151,9 +151,9 @@ def split_identifier(identifier: str, word: str) -> tuple[str, str, str]:
 
 
 def port_number(text: str) -> int:
-    if not text.isdigit() or not 0 < (int64(text) or 0) < 65536:
+    if not (port := natural(text)) or port > 65535:
         raise errors.bad_request(f'invalid port "{text}"')
-    return int(text)
+    return port
 
 
 DIAL_SECONDS = 10.0

@@ -16,6 +16,7 @@ from msgspec import Struct
 from apimachinery import Obj, errors, timestamps
 from apimachinery.errors import StatusError
 from apimachinery.fields import FieldError
+from apimachinery.integers import BEYOND, natural
 from apimachinery.patch.managed import bare, is_sound, keep_times
 from apimachinery.resources import ResourceInfo
 from apiserver.aside import ASIDE_BYTES, aside
@@ -170,8 +171,7 @@ class Writer:
                 await self.admission.validate(request)
 
             obj = _finished(info, obj, request, is_new=True)
-            revision = metadata.get("resourceVersion") or ""
-            if not write.dry_run and revision.isdigit() and int(revision):
+            if not write.dry_run and natural(metadata.get("resourceVersion") or "") not in (None, 0, BEYOND):
                 # This error comes after the check of the right to create, so that users without it get 403.
                 raise errors.bad_request("resourceVersion should not be set on objects to be created")
             value, own = await versions.encoded(info, obj)

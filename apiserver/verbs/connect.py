@@ -4,6 +4,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from apimachinery import errors
+from apimachinery.integers import natural
 from apimachinery.resources import ResourceInfo
 from apiserver.ports import Admission, AdmissionRequest, Call, Operation
 from apiserver.registry.writer import SYSTEM_FIELDS, admission_request
@@ -85,7 +86,10 @@ def options_of(kind: str, pairs: Sequence[tuple[str, str]], rest: str) -> dict[s
         elif name == "command" and kind == "PodExecOptions":
             found.setdefault(name, []).append(value)
         elif name == "ports" and kind == "PodPortForwardOptions":
-            found.setdefault(name, []).extend(int(one) for one in value.split(",") if one.isdigit())
+            ports = [natural(one) for one in value.split(",")]
+            if any(one is None or one > 65535 for one in ports):
+                raise errors.bad_request("ports must be numbers up to 65535, with commas between them")
+            found.setdefault(name, []).extend(ports)
     return found
 
 

@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 import msgspec
 
 from apimachinery import Obj
+from apimachinery.integers import natural
 from component_base.troubles import Troubles
 from controller_manager.ingress import routing
 from controller_manager.ingress.certificates import Pairs
@@ -102,7 +103,7 @@ class IngressController(Controller):
         """Tells which of two Ingresses came first, also when they were created in the same second."""
         published = self._secrets.get(f"{NAMESPACE}/{secret_name(ingress.metadata.key)}")
         noted = published.metadata.annotations.get(SINCE, "") if published is not None else ""
-        return int(noted if noted.isdecimal() else ingress.metadata.resourceVersion or 0)
+        return natural(noted) or int(ingress.metadata.resourceVersion or 0)
 
     def _publish(self, ingress: Ingress, outcome: Routing) -> list[Action]:
         """The Secret that the nodes read."""

@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
+from apimachinery.integers import natural
 from controller_manager.job.failures import all_failures_of, failures_of, is_failed, judge
 from controller_manager.job.views import FINALIZER, INDEX, Job, SuccessPolicy
 from controller_manager.views import Pod
@@ -20,8 +21,7 @@ def text(indexes: Iterable[int]) -> str:
 
 
 def index_of(pod: Pod) -> int | None:
-    found = pod.metadata.annotations.get(INDEX, "")
-    return int(found) if found.isascii() and found.isdigit() else None
+    return natural(pod.metadata.annotations.get(INDEX, ""))
 
 
 def is_valid(job: Job, pod: Pod) -> bool:

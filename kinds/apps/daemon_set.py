@@ -1,7 +1,8 @@
 """DaemonSets: what the server fills in, resets, refuses and shows in tables."""
 
-from apimachinery import Obj
+from apimachinery import Obj, errors
 from apimachinery.fields import Errors, Path, invalid, required
+from apimachinery.integers import int64
 from apimachinery.kind import Kind, Rules
 from kinds.parts import cells
 from kinds.parts.cells import AGE, NAME
@@ -20,12 +21,14 @@ def default(obj: Obj) -> None:
 
 def create(daemon_set: Obj, now: str) -> None:
     annotations = daemon_set.setdefault("metadata", {}).setdefault("annotations", {})
-    if _template_generation(daemon_set) < 1:
+    if (generation := int64(annotations.get(TEMPLATE_GENERATION, "0"))) is None:
+        raise errors.bad_request(f"the annotation {TEMPLATE_GENERATION} must be a number; leave it out")
+    if generation < 1:
         annotations[TEMPLATE_GENERATION] = "1"
 
 
 def update(daemon_set: Obj, old: Obj, now: str) -> None:
-    generation = _template_generation(old)
+    generation = int64((old["metadata"].get("annotations") or {}).get(TEMPLATE_GENERATION, "")) or 0
     if not same((daemon_set.get("spec") or {}).get("template"), (old.get("spec") or {}).get("template")):
         generation += 1
     if generation:
@@ -37,11 +40,6 @@ def without_template_generation(metadata: Obj) -> Obj:
     rest = {name: value for name, value in (metadata.get("annotations") or {}).items() if name != TEMPLATE_GENERATION}
     kept = {name: value for name, value in metadata.items() if name != "annotations"}
     return {**kept, "annotations": rest} if rest else kept
-
-
-def _template_generation(daemon_set: Obj) -> int:
-    text = (daemon_set["metadata"].get("annotations") or {}).get(TEMPLATE_GENERATION, "")
-    return int(text) if text.isascii() and text.isdigit() else 0
 
 
 def validate(obj: Obj) -> Errors:

@@ -7,6 +7,7 @@ from typing import Any
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, required, too_long
+from apimachinery.integers import natural
 from kinds.parts.addresses import endpoint_address
 from kinds.parts.amounts import (
     amount,
@@ -77,7 +78,7 @@ def _count_or_percent(value: int | str, path: Path) -> Errors:
 
 def _at_most_all(value: int | str, path: Path) -> Errors:
     yield from _count_or_percent(value, path)
-    if isinstance(value, str) and not names.percent(value) and int(value[:-1]) > 100:
+    if isinstance(value, str) and value.endswith("%") and (natural(value[:-1]) or 0) > 100:
         yield invalid(path, value, "must not be greater than 100%")
 
 

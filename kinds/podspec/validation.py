@@ -17,7 +17,7 @@ from kinds.podspec.security import APP_ARMOR_PREFIX
 from kinds.podspec.volumes import volumes
 
 MIRROR = "kubernetes.io/config.mirror"
-_INTEGER = re.compile("0|-?[1-9][0-9]*")
+_INTEGER = re.compile("0|-?[1-9][0-9]{0,9}")
 DELETION_COST = "controller.kubernetes.io/pod-deletion-cost"
 CONTAINER_FIELDS = ("initContainers", "containers", "ephemeralContainers")
 

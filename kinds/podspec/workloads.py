@@ -2,6 +2,7 @@
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, forbidden, invalid, one_of
+from apimachinery.integers import natural
 from apimachinery.selectors import from_label_selector
 from kinds.podspec.validation import pod_template
 
@@ -40,6 +41,5 @@ def runs_for_ever(spec: Obj, kind: str) -> Errors:
 def number(value: int | str | None) -> int:
     """The value of a number or percentage, for checks that only compare it with zero."""
     if isinstance(value, str):
-        digits = value.removesuffix("%")
-        return int(digits) if digits.isascii() and digits.isdigit() else 0
+        return natural(value.removesuffix("%")) or 0
     return value or 0

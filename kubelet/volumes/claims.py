@@ -9,6 +9,7 @@ from pathlib import Path
 import msgspec
 
 from apimachinery import Obj
+from apimachinery.integers import natural
 from kinds.podspec.node_matching import NodeSelector, node_matches
 from kubelet.api import Api
 from kubelet.containers.facts import NodeFacts
@@ -84,8 +85,8 @@ async def _find(api: Api, pod: Pod, volume: Volume, node: NodeFacts, csi: CsiVol
     _check_mode(pod, volume.name, held["spec"])
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
     found = await _open(pod, held["metadata"]["name"], held["spec"], read_only, csi, disks)
-    group = (held["metadata"].get("annotations") or {}).get(GROUP, "")
-    return replace(found, group=int(group)) if group.isdecimal() and int(group) < 1 << 32 else found
+    group = natural((held["metadata"].get("annotations") or {}).get(GROUP, ""))
+    return replace(found, group=group) if group is not None and group < 1 << 32 else found
 
 
 async def _open(pod: Pod, name: str, source: Obj, read_only: bool, csi: CsiVolumes, disks: Disks) -> ClaimedVolume:

@@ -178,6 +178,7 @@ def test_errors(text: str, expected: str) -> None:
             "ERROR: <input>:1:3: Syntax error: extraneous input '1' expecting <EOF>\n | 1 1\n | ..^",
         ),
         ("é\n  && x", "ERROR: <input>:1:1: Syntax error: token recognition error at: 'é'\n | é\n | ＾"),
+        ("[,1]", "ERROR: <input>:1:3: Syntax error: extraneous input '1' expecting ']'"),
         ("s.matches('[')", "ERROR: <input>:1:11: invalid matches argument"),
         ("s.find('[')", "ERROR: <input>:1:8: invalid find argument"),
         ("duration('x')", "ERROR: <input>:1:10: invalid duration argument"),

@@ -1,0 +1,37 @@
+"""Texts that `str.isdigit` accepts and `int` refuses. The codes are upstream's."""
+
+import httpx
+import pytest
+
+from apimachinery import Obj
+from kinds.apps.daemon_set import TEMPLATE_GENERATION
+
+pytestmark = pytest.mark.parametrize("digits", ["9" * 5000, "\N{SUPERSCRIPT TWO}"], ids=["long", "raised"])
+TEMPLATE = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
+WORKLOAD = {"selector": {"matchLabels": {"a": "b"}}, "template": TEMPLATE}
+
+
+def test_in_objects(api: httpx.Client, namespace: str, digits: str) -> None:
+    def created(group: str, plural: str, spec: Obj, **metadata: object) -> int:
+        body = {"metadata": {"generateName": "a", **metadata}, "spec": spec}
+        answer = api.post(f"/apis/{group}/v1/namespaces/{namespace}/{plural}", json=body)
+        return answer.status_code
+
+    block = {"ipBlock": {"cidr": f"10.0.0.0/{digits}"}}
+    costly = {"labels": {"a": "b"}, "annotations": {"controller.kubernetes.io/pod-deletion-cost": digits}}
+    assert [
+        created("apps", "deployments", WORKLOAD, resourceVersion=digits),
+        created("apps", "deployments", WORKLOAD | {"strategy": {"rollingUpdate": {"maxUnavailable": f"{digits}%"}}}),
+        created("apps", "daemonsets", WORKLOAD, annotations={TEMPLATE_GENERATION: digits}),
+        created("policy", "poddisruptionbudgets", {"minAvailable": f"{digits}%"}),
+        created("networking.k8s.io", "networkpolicies", {"ingress": [{"from": [block]}]}),
+        created("apps", "replicasets", WORKLOAD | {"template": TEMPLATE | {"metadata": costly}}),
+    ] == [201, 422, 400, 422, 422, 422]
+
+
+def test_in_queries(api: httpx.Client, namespace: str, digits: str) -> None:
+    someone = {"impersonate-user": "system:kube-scheduler"}  # flow control estimates the lists of all but masters
+    assert [
+        api.get("/api/v1/namespaces", params={"limit": digits}, headers=someone).status_code,
+        api.post(f"/api/v1/namespaces/{namespace}/pods/a/portforward", params={"ports": digits}).status_code,
+    ] == [400, 400]

@@ -107,7 +107,7 @@ def _described(path: Path) -> list[tuple[str, Edits, Edits]]:
                     if missing := [key for key in keys if key not in one]:
                         raise ValueError(f"{part} without {', '.join(missing)}")
         return found
-    except (OSError, ValueError, KeyError, TypeError, AttributeError):
+    except Exception:  # noqa: BLE001 - one driver's file, whatever its parser raises, must not hide those of others
         return []
 
 

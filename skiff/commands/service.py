@@ -5,6 +5,7 @@ from pathlib import Path
 import click
 
 from apimachinery import Obj
+from component_base.hosts import authority
 from kubeclient.rest import RestClient
 from skiff.commands.conventions import STATE_DIR, stop
 from skiff.commands.token import ask, control_plane
@@ -48,11 +49,11 @@ def places_of(found: Obj, nodes: list[Obj]) -> list[tuple[str, str]]:
         if port.get("protocol", "TCP") != "TCP":
             continue
         if outside:
-            address = f"{outside}:{port['port']}"
+            address = authority(outside, port["port"])
         elif port.get("nodePort") and node:
-            address = f"{node}:{port['nodePort']}"
+            address = authority(node, port["nodePort"])
         elif spec.get("clusterIP") not in (None, "", "None"):
-            address = f"{spec['clusterIP']}:{port['port']}"
+            address = authority(spec["clusterIP"], port["port"])
         else:
             continue
         places.append((f"{port.get('name') or port['port']}", address))

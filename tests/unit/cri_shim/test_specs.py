@@ -469,3 +469,9 @@ def test_devices_that_drivers_describe(tmp_path: Path) -> None:
     (tmp_path / "again.json").write_text(text)
     with pytest.raises(ValueError, match="unresolvable"):
         edits_for(["x.dev/gpu=x0"], [tmp_path])
+
+
+def test_a_half_written_file_does_not_hide_the_devices_of_other_drivers(tmp_path: Path) -> None:
+    (tmp_path / "good.yaml").write_text("kind: x.dev/gpu\ndevices: [{name: x0, containerEdits: {env: [A=1]}}]")
+    (tmp_path / "half.yaml").write_text("kind: y.dev/gpu\ndevices: [{name: ")
+    assert edits_for(["x.dev/gpu=x0"], [tmp_path])[-1]["env"] == ["A=1"]

@@ -10,7 +10,7 @@ from component_base import logs, tasks
 from component_base.flags import Flag, FlagSet, Values, fail, parse_mapping
 from component_base.http2.host import Http2Host
 from component_base.rpc import RpcError, RpcService
-from cri_shim.groups import task_group
+from cri_shim.groups import side_tasks
 from cri_shim.image_service import ImageService
 from cri_shim.leftovers import remove_leftovers
 from cri_shim.runtime_service import RuntimeService
@@ -81,8 +81,8 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
     core, store = opened.core, opened.core.store
     await asyncio.to_thread(remove_leftovers, core.settings, store.sandboxes.keys(), store.containers.keys())
     # An error there ends the shim, which is then started again: otherwise no container would seem to end any more.
-    async with task_group() as group:
-        following = group.create_task(opened.events.follow())
+    async with side_tasks() as start:
+        start(opened.events.follow())
         # Running containers are taken over before the first call is answered, so that no answer is incomplete.
         await opened.events.connected.wait()
         runtime, services = RuntimeService(opened), cri.DESCRIPTOR.services_by_name
@@ -102,7 +102,6 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
         for container_id in store.containers:
             if (io := store.running(container_id).io) is not None:
                 io.close()
-        following.cancel()
 
 
 def main() -> int:

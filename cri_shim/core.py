@@ -1,6 +1,7 @@
 """What all parts of the shim share: settings, the host's properties, sandboxes and containers, their events, time."""
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import dataclass, field
 from typing import TypeVar
@@ -8,6 +9,7 @@ from typing import TypeVar
 from component_base.clock import Clock, SystemClock
 from component_base.rng import Rng, system_rng
 from component_base.rpc import Code, RpcError
+from cri_shim import views
 from cri_shim.backend import Output
 from cri_shim.cni import CniClient
 from cri_shim.oci.oci_resources import HostTraits
@@ -16,7 +18,10 @@ from cri_shim.settings import ShimSettings
 from cri_shim.streaming.spdy_session import put_newest
 from skiff_pb.cri import runtime_pb2 as cri
 
+logger = logging.getLogger(__name__)
+
 BACKLOG = 1000
+UNKNOWN_EXIT = 255
 
 
 class EventFeed:
@@ -119,6 +124,8 @@ def _lookup(known: Mapping[str, T], identity: str, what: str) -> T:
 
 @dataclass(frozen=True, slots=True)
 class Core:
+    """Also records how containers and sandboxes end, and announces changes to those who watch."""
+
     settings: ShimSettings
     traits: HostTraits
     store: Store
@@ -137,3 +144,49 @@ class Core:
         """Reads a Localhost seccomp profile; the kubelet sends its full path."""
         with open(reference, encoding="utf-8") as file:
             return file.read()
+
+    async def container_ended(self, record: ContainerRecord, status: int, at_ns: int, reason: str = "") -> None:
+        """The caller holds the container's lock."""
+        running = self.store.running(record.id)
+        if running.io is not None:
+            await running.io.wait_drained()
+            running.io.close(remove=True)
+            running.io = None
+        record.pid, record.exit_code, record.finished_at = 0, status, max(at_ns, record.started_at)
+        record.reason = reason
+        await self.save_end(record)
+        running.exited.set()
+        self.announce(record.id, record.sandbox_id, cri.CONTAINER_STOPPED_EVENT)
+
+    async def save_end(self, record: ContainerRecord) -> None:
+        """Saves an end. If that fails, the state in memory is right; later, the missing process shows the end."""
+        try:
+            await self.store.save(record)
+        except RpcError as error:
+            logger.warning("the end of container %s could not be saved: %s", record.id, error.message)
+
+    async def container_lost(self, record: ContainerRecord) -> None:
+        """Records the end of a container whose process the runtime no longer knows."""
+        async with self.store.running(record.id).lock:
+            if not record.finished_at and record.id in self.store.containers:
+                code, reason = (record.exit_code, "") if record.exited_at else (UNKNOWN_EXIT, "Unknown")
+                await self.container_ended(record, code, record.exited_at or self.now_ns(), reason)
+
+    def sandbox_ended(self, sandbox_id: str) -> None:
+        if sandbox_id in self.store.live_sandboxes:
+            logger.warning("sandbox %s ended by itself", sandbox_id)
+            self.store.live_sandboxes.discard(sandbox_id)
+        self.announce(sandbox_id, sandbox_id, cri.CONTAINER_STOPPED_EVENT)
+
+    def announce(self, container_id: str, sandbox_id: str, kind: cri.ContainerEventType) -> None:
+        """Sends an event with the pod's whole state to all subscribers, as the kubelet's event-driven mode expects."""
+        if not self.feed.wanted:
+            return
+        event = cri.ContainerEventResponse(
+            container_id=container_id, container_event_type=kind, created_at=self.now_ns()
+        )
+        sandbox = self.store.sandboxes.get(sandbox_id)
+        if sandbox is not None:
+            event.pod_sandbox_status.CopyFrom(views.sandbox_status(sandbox, sandbox_id in self.store.live_sandboxes))
+        event.containers_statuses.extend(views.container_status(each) for each in self.store.containers_of(sandbox_id))
+        self.feed.publish(event)

@@ -1,17 +1,29 @@
-"""Task groups that raise a single exception instead of an exception group."""
+"""Tasks that serve a block of code, and end with it."""
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager
+from typing import Any
 
 
 @asynccontextmanager
-async def task_group() -> AsyncIterator[asyncio.TaskGroup]:
-    """Like asyncio.TaskGroup, but raises the first failure itself, so that callers can catch what they expect."""
+async def side_tasks() -> AsyncIterator[Callable[[Coroutine[Any, Any, Any]], asyncio.Task[Any]]]:
+    """Like asyncio.TaskGroup, but cancels the tasks that still run at the end of the block. Raises the first failure
+    itself instead of a group, so that callers can catch what they expect.
+    """
+    running: set[asyncio.Task[Any]] = set()
     failure: BaseException | None = None
+
+    def start(work: Coroutine[Any, Any, Any]) -> asyncio.Task[Any]:
+        running.add(task := group.create_task(work))
+        task.add_done_callback(running.discard)
+        return task
+
     try:
         async with asyncio.TaskGroup() as group:
-            yield group
+            yield start
+            for task in running:
+                task.cancel()
     except BaseExceptionGroup as failures:
         failure = failures
         while isinstance(failure, BaseExceptionGroup):

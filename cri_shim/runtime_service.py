@@ -9,7 +9,6 @@ from cri_shim import views
 from cri_shim.assembly import Opened
 from cri_shim.cni import CniError, load_network_list
 from cri_shim.containers.containers import Containers
-from cri_shim.containers.lifecycle import Lifecycle
 from cri_shim.containers.processes import Processes
 from cri_shim.sandboxes.sandboxes import Sandboxes
 from cri_shim.stats import Stats
@@ -23,7 +22,7 @@ class RuntimeService:
 
     def __init__(self, opened: Opened) -> None:
         core = opened.core
-        self._core, self._opened, self._lifecycle = core, opened, Lifecycle(core)
+        self._core, self._opened = core, opened
         self._sandboxes = Sandboxes(core, opened.sandboxes)
         self._containers = Containers(core, opened.containers, opened.images)
         self._processes = Processes(core, opened.commands)
@@ -42,8 +41,8 @@ class RuntimeService:
 
     async def run_pod_sandbox(self, request: cri.RunPodSandboxRequest, _: CallContext) -> cri.PodSandboxId:
         sandbox_id = await self._sandboxes.run(request.config, request.runtime_handler)
-        self._lifecycle.announce(sandbox_id, sandbox_id, cri.CONTAINER_CREATED_EVENT)
-        self._lifecycle.announce(sandbox_id, sandbox_id, cri.CONTAINER_STARTED_EVENT)
+        self._core.announce(sandbox_id, sandbox_id, cri.CONTAINER_CREATED_EVENT)
+        self._core.announce(sandbox_id, sandbox_id, cri.CONTAINER_STARTED_EVENT)
         return cri.PodSandboxId(pod_sandbox_id=sandbox_id)
 
     async def stop_pod_sandbox(self, request: cri.PodSandboxId, _: CallContext) -> cri.Empty:
@@ -57,7 +56,7 @@ class RuntimeService:
         was_live = record.id in self._core.store.live_sandboxes
         await self._sandboxes.stop(record.id)
         if was_live and record.pinned:  # without a pause container there is no exit event
-            self._lifecycle.sandbox_ended(record.id)
+            self._core.sandbox_ended(record.id)
 
     async def remove_pod_sandbox(self, request: cri.PodSandboxId, _: CallContext) -> cri.Empty:
         await ignore_missing(self._remove_with_containers(request.pod_sandbox_id))
@@ -69,7 +68,7 @@ class RuntimeService:
         for container in self._core.store.containers_of(record.id):
             await self._containers.remove(container.id)
         await self._sandboxes.remove(record.id)
-        self._lifecycle.announce(record.id, record.id, cri.CONTAINER_DELETED_EVENT)
+        self._core.announce(record.id, record.id, cri.CONTAINER_DELETED_EVENT)
 
     async def pod_sandbox_status(
         self, request: cri.PodSandboxStatusRequest, _: CallContext
@@ -119,7 +118,7 @@ class RuntimeService:
     async def remove_container(self, request: cri.ContainerId, _: CallContext) -> cri.Empty:
         record = await ignore_missing(self._containers.remove(request.container_id))
         if record is not None:
-            self._lifecycle.announce(record.id, record.sandbox_id, cri.CONTAINER_DELETED_EVENT)
+            self._core.announce(record.id, record.sandbox_id, cri.CONTAINER_DELETED_EVENT)
         return cri.Empty()
 
     async def list_containers(self, request: cri.ListContainersRequest, _: CallContext) -> cri.ListContainersResponse:
@@ -234,7 +233,7 @@ class RuntimeService:
 
     def _announce(self, container_id: str, kind: cri.ContainerEventType) -> None:
         record = self._core.store.container(container_id)
-        self._lifecycle.announce(record.id, record.sandbox_id, kind)
+        self._core.announce(record.id, record.sandbox_id, kind)
 
 
 def _streams(request: cri.ExecRequest | cri.AttachRequest) -> WantedChannels:

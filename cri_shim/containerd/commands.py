@@ -13,7 +13,7 @@ from component_base.rpc import RpcError
 from component_base.tasks import spawn, to_the_end
 from cri_shim.containerd_client import Containerd
 from cri_shim.core import Core, Running
-from cri_shim.groups import task_group
+from cri_shim.groups import side_tasks
 from cri_shim.records import ContainerRecord
 from cri_shim.stdio.container_io import ContainerIO, Subscriber
 from cri_shim.stdio.fifos import ExecStreams, FifoReader, FifoWriter
@@ -43,21 +43,18 @@ class ContainerdCommands:
         readers = [(FifoReader(path), partial(channels.say, name)) for name, path in outputs if path]
         try:
             await containerd.exec(streams, process)
-            async with task_group() as group:
-                pumps = [group.create_task(_pump(reader, sink)) for reader, sink in readers]
+            async with side_tasks() as start:
+                pumps = [start(_pump(reader, sink)) for reader, sink in readers]
                 await containerd.start(container_id, exec_id)
-                feeders: list[asyncio.Task[None]] = []
                 if channels.stdin is not None:
-                    feeders.append(group.create_task(self._feed_stdin(streams, channels.stdin)))
+                    start(self._feed_stdin(streams, channels.stdin))
                 if tty:
                     resize = partial(containerd.resize, container_id, exec_id)
                     kill = partial(containerd.kill, container_id, exec_id=exec_id)
-                    feeders.append(group.create_task(channels.pass_resizes(resize)))
-                    feeders.append(group.create_task(channels.pass_hang_up(kill)))
+                    start(channels.pass_resizes(resize))
+                    start(channels.pass_hang_up(kill))
                 answer = await containerd.wait(container_id, exec_id)
                 await channels.wait_said(pumps, DRAIN_SECONDS)
-                for task in (*pumps, *feeders):
-                    task.cancel()
             return answer.exit_status
         finally:
             for reader, _ in readers:
@@ -103,17 +100,15 @@ class ContainerdCommands:
         # Before any wait: once the container has ended, its log is closed and has no early output to give.
         subscriber = io.subscribe(heard)
         try:
-            async with task_group() as group:
-                feeders = [group.create_task(self._attach_stdin(record.id, io, config, channels))]
+            async with side_tasks() as start:
+                feeding = start(self._attach_stdin(record.id, io, config, channels))
                 if config.tty:
                     resize = partial(self._containerd.resize, record.id, "")
-                    feeders.append(group.create_task(channels.pass_resizes(resize)))
-                watching = group.create_task(channels.disconnected.wait())
-                copying = group.create_task(_copy_output(subscriber, channels))
-                ends = [watching, copying, *feeders[: channels.ends_with_input(config)]]
+                    start(channels.pass_resizes(resize))
+                ends = [start(channels.disconnected.wait()), start(_copy_output(subscriber, channels))]
+                if channels.ends_with_input(config):
+                    ends.append(feeding)
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-                for task in (watching, copying, *feeders):
-                    task.cancel()
         finally:
             io.unsubscribe(subscriber)
 
@@ -145,8 +140,9 @@ async def see_off(containerd: Containerd, clock: Clock, state: str) -> None:
 
 async def _see_off(containerd: Containerd, clock: Clock, streams: ExecStreams) -> None:
     readers = [FifoReader(path) for path in (streams.stdout, streams.stderr) if path]
-    async with asyncio.TaskGroup() as group:
-        dropping = [group.create_task(_pump(reader, discard)) for reader in readers]
+    async with side_tasks() as start:
+        for reader in readers:
+            start(_pump(reader, discard))
         while True:
             with contextlib.suppress(RpcError):  # containerd refuses to delete a process that runs
                 await containerd.delete_process(streams.container_id, streams.exec_id)
@@ -158,8 +154,6 @@ async def _see_off(containerd: Containerd, clock: Clock, streams: ExecStreams) -
                     await containerd.kill(streams.container_id, signal.SIGHUP, exec_id=streams.exec_id)
                 await containerd.wait(streams.container_id, streams.exec_id)
             await clock.sleep(RETRY_SECONDS)
-        for task in dropping:
-            task.cancel()
     for reader in readers:
         reader.close()
     await asyncio.to_thread(streams.remove)

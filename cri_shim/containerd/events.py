@@ -12,7 +12,6 @@ from cri_shim import linux_syscalls
 from cri_shim.cgroups import CgroupReader
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd_client import MARK_TOPIC, Containerd
-from cri_shim.containers.lifecycle import Lifecycle
 from cri_shim.core import Core, Running
 from cri_shim.records import ContainerRecord
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -30,7 +29,7 @@ class ContainerdEvents:
         self, core: Core, containerd: Containerd, containers: ContainerdContainers, cgroups: CgroupReader
     ) -> None:
         self._core, self._containerd = core, containerd
-        self._containers, self._lifecycle, self._cgroups = containers, Lifecycle(core), cgroups
+        self._containers, self._cgroups = containers, cgroups
         self.connected = asyncio.Event()
 
     async def follow(self) -> None:
@@ -104,13 +103,13 @@ class ContainerdEvents:
                 parent = sandbox.pod_config().linux.cgroup_parent if sandbox else ""
                 record.oom_killed = await asyncio.to_thread(self._cgroups.oom_kills, parent, record.id) > 0
             record.exit_code, record.exited_at = status, at.ToNanoseconds() if at.seconds else core.now_ns()
-            await self._lifecycle.note(record)  # first: only the task knows the code, and this process may be killed
+            await self._core.save_end(record)  # first: only the task knows the code, and this process may be killed
             await self._delete_task(container_id)
-            await self._lifecycle.finish(record, status, record.exited_at)
+            await self._core.container_ended(record, status, record.exited_at)
 
     async def sandbox_exited(self, sandbox_id: str) -> None:
         unexpected = sandbox_id in self._core.store.live_sandboxes
-        self._lifecycle.sandbox_ended(sandbox_id)
+        self._core.sandbox_ended(sandbox_id)
         if unexpected:
             await self._delete_task(sandbox_id)
 
@@ -162,7 +161,7 @@ class ContainerdEvents:
             if record.started_at and self.connected.is_set():
                 background.spawn(self._wait_for_exit(record), f"end of {record.id[:12]}")
             elif record.started_at:
-                await self._lifecycle.lost(record)
+                await self._core.container_lost(record)
         elif task.status == pb.CREATED and not record.started_at:
             await self._abandon(record)
         else:
@@ -208,4 +207,4 @@ class ContainerdEvents:
     async def _wait_for_exit(self, record: ContainerRecord) -> None:
         """Since version 1.7, containerd forgets tasks that ended while it was down, and reports their exits later."""
         await self._core.clock.sleep(LATE_EVENT_SECONDS)
-        await self._lifecycle.lost(record)
+        await self._core.container_lost(record)

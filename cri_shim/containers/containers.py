@@ -7,7 +7,6 @@ import os
 from component_base.rpc import Code, RpcError
 from component_base.tasks import to_the_end
 from cri_shim.backend import ContainerBackend, ImageBackend, NewContainer
-from cri_shim.containers.lifecycle import Lifecycle
 from cri_shim.core import Core
 from cri_shim.oci.oci_resources import linux_resources
 from cri_shim.records import ContainerRecord
@@ -90,7 +89,7 @@ class Containers:
                 message = error.message if isinstance(error, RpcError) else str(error)
                 record.pid, record.finished_at = 0, core.now_ns()
                 record.exit_code, record.reason, record.message = 128, "StartError", message
-                await Lifecycle(core).note(record)
+                await core.save_end(record)
                 try:
                     await self._backend.signal(record.id, SIGKILL)
                     await self._backend.release(record.id)

@@ -4,14 +4,14 @@ import asyncio
 import contextlib
 import os
 import signal
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from component_base.rpc import Code, RpcError
 from cri_shim.core import Core
 from cri_shim.docker.engine_api import Docker
 from cri_shim.docker.output import DockerOutput, Frames
-from cri_shim.groups import task_group
+from cri_shim.groups import side_tasks
 from cri_shim.records import ContainerRecord
 from cri_shim.streaming.channels import CommandChannels
 
@@ -49,15 +49,14 @@ class DockerCommands:
         reader, writer = await self._docker.connect(f"/exec/{exec_id}/start", body={"Detach": False, "Tty": tty})
         answer = CommandOutput(channels, tty)
         try:
-            async with task_group() as group:
-                copying = group.create_task(answer.copy(reader))
-                feeders = self._feed(group, f"/exec/{exec_id}", writer, channels, tty)
+            async with side_tasks() as start:
+                copying = start(answer.copy(reader))
+                start(_feed_stdin(writer, channels))
                 if tty:
-                    feeders.append(group.create_task(channels.pass_hang_up(partial(self._kill, exec_id))))
+                    start(channels.pass_resizes(partial(self._resize, f"/exec/{exec_id}")))
+                    start(channels.pass_hang_up(partial(self._kill, exec_id)))
                 code = await self._ended(record, exec_id, copying)
                 await channels.wait_said([copying], DRAIN_SECONDS)
-                for task in (copying, *feeders):
-                    task.cancel()
         except BaseException:
             await asyncio.shield(self._kill(exec_id, signal.SIGKILL))
             raise
@@ -84,14 +83,8 @@ class DockerCommands:
                 await self._clock.sleep(delay)
                 delay = min(2 * delay, MAX_LOOK_SECONDS)
 
-    def _feed(
-        self, group: asyncio.TaskGroup, path: str, writer: asyncio.StreamWriter, channels: CommandChannels, tty: bool
-    ) -> list[asyncio.Task[None]]:
-        def resize(width: int, height: int) -> Awaitable[object]:
-            return self._docker.call("POST", f"{path}/resize", {"w": width, "h": height})
-
-        feeders = [group.create_task(_feed_stdin(writer, channels))]
-        return [*feeders, group.create_task(channels.pass_resizes(resize))] if tty else feeders
+    async def _resize(self, path: str, width: int, height: int) -> None:
+        await self._docker.call("POST", f"{path}/resize", {"w": width, "h": height})
 
     async def _kill(self, exec_id: str, number: int) -> None:
         """Sends SIGKILL to the process on the host: Docker tells its id, but has no call to end it."""
@@ -117,14 +110,16 @@ class DockerCommands:
             known = await asyncio.to_thread(output.heard, heard)
         reader, writer = await self._docker.connect(f"{path}/attach", parameters)
         try:
-            async with task_group() as group:
-                copying = group.create_task(CommandOutput(channels, config.tty, known).copy(reader))
-                leaving = group.create_task(channels.disconnected.wait())
-                feeders = self._feed(group, path, writer, channels, config.tty) if config.stdin or config.tty else []
-                ends = [copying, leaving, *feeders[: channels.ends_with_input(config)]]
+            async with side_tasks() as start:
+                copying = start(CommandOutput(channels, config.tty, known).copy(reader))
+                ends = [copying, start(channels.disconnected.wait())]
+                if config.stdin or config.tty:
+                    feeding = start(_feed_stdin(writer, channels))
+                    if channels.ends_with_input(config):
+                        ends.append(feeding)
+                if config.tty:
+                    start(channels.pass_resizes(partial(self._resize, path)))
                 await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
-                for task in (copying, leaving, *feeders):
-                    task.cancel()
         finally:
             writer.close()
 

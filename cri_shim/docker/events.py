@@ -8,8 +8,7 @@ from typing import Any
 
 from component_base import tasks
 from component_base.rpc import RpcError, ignore_missing
-from cri_shim.containers.lifecycle import UNKNOWN_EXIT, Lifecycle
-from cri_shim.core import Core, Running
+from cri_shim.core import UNKNOWN_EXIT, Core, Running
 from cri_shim.docker.commands import KILLED
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
@@ -29,7 +28,6 @@ class DockerEvents:
     def __init__(self, core: Core, docker: Docker, records: DockerRecords, containers: DockerContainers) -> None:
         self._core, self._docker = core, docker
         self._records, self._containers = records, containers
-        self._lifecycle = Lifecycle(core)
         self.connected = asyncio.Event()
 
     async def follow(self) -> None:
@@ -65,7 +63,7 @@ class DockerEvents:
             killed = event["Actor"].get("Attributes", {}).get("exitCode") == str(KILLED)
             tasks.spawn(self._container_ended(identity, LATE_SECONDS if killed else 0.0), f"exit of {identity[:12]}")
         elif identity in self._core.store.sandboxes:
-            self._lifecycle.sandbox_ended(identity)
+            self._core.sandbox_ended(identity)
 
     async def reconcile(self) -> None:
         for sandbox in list(self._core.store.sandboxes.values()):
@@ -129,8 +127,8 @@ class DockerEvents:
                 return
             state = await self._state(container_id)
             if state is None:
-                await self._lifecycle.finish(record, UNKNOWN_EXIT, self._core.now_ns(), "Unknown")
+                await self._core.container_ended(record, UNKNOWN_EXIT, self._core.now_ns(), "Unknown")
             elif not state["Running"]:
                 killed = await self._containers.killed_for_memory(container_id, state["ExitCode"])
                 record.oom_killed = record.oom_killed or killed or state["OOMKilled"]
-                await self._lifecycle.finish(record, state["ExitCode"], nanoseconds(state["FinishedAt"]))
+                await self._core.container_ended(record, state["ExitCode"], nanoseconds(state["FinishedAt"]))

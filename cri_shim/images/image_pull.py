@@ -8,7 +8,7 @@ from typing import Protocol
 
 from component_base.locks import Locks
 from component_base.rpc import Code, RpcError
-from cri_shim.groups import task_group
+from cri_shim.groups import side_tasks
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, choose_platform
 from cri_shim.images.image_refs import Reference, parse_reference
@@ -30,14 +30,10 @@ class ImageSource(Protocol):
 
 class ImagePuller:
     def __init__(
-        self,
-        content: ContentStore,
-        architecture: str,
-        insecure: Sequence[str] = (),
-        mirrors: Mapping[str, str] | None = None,
+        self, content: ContentStore, architecture: str, insecure: Sequence[str], mirrors: Mapping[str, str]
     ) -> None:
         self._content, self.architecture = content, architecture
-        self._insecure, self._mirrors = tuple(insecure), dict(mirrors or {})
+        self._insecure, self._mirrors = insecure, mirrors
         #: One lock for each image, and for each blob.
         self._locks = Locks()
 
@@ -70,9 +66,9 @@ class ImagePuller:
             raise RegistryError(f"{reference}: manifests of type {manifest.media_type} are not supported")
         limit = asyncio.Semaphore(PARALLEL_LAYERS)
         blobs = {blob["digest"]: int(blob["size"]) for blob in [document["config"], *document["layers"]]}
-        async with task_group() as group:
-            for digest, size in blobs.items():
-                group.create_task(self._fetch(client, digest, size, lease, limit))
+        async with side_tasks() as start:
+            fetching = [start(self._fetch(client, digest, size, lease, limit)) for digest, size in blobs.items()]
+            await asyncio.wait(fetching)
         config_digest = await self._content.unpack(manifest.body, lease)
         if top is not manifest:
             await self._content.write_bytes(top.body, lease)

@@ -28,7 +28,7 @@ class Images:
         self._catalog = ImageCatalog(content, self.architecture)
         loader = ImageLoader(content, self.architecture)
         self.load, self.load_built, self.all = loader.load_archive, loader.load_built, self._catalog.list
-        self.pull = ImagePuller(content, self.architecture, mirrors=mirrors).pull
+        self.pull = ImagePuller(content, self.architecture, insecure=(), mirrors=mirrors or {}).pull
 
     async def descriptor(self, name: str) -> dict[str, Any] | None:
         """That of the image's manifest; None if the image is not on this node."""

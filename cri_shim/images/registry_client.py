@@ -29,15 +29,11 @@ class RegistryClient:
     """For one repository with one set of credentials; the bearer token is fetched when it is first needed."""
 
     def __init__(
-        self,
-        reference: Reference,
-        credentials: Credentials | None = None,
-        insecure: Sequence[str] = (),
-        mirrors: Mapping[str, str] | None = None,
+        self, reference: Reference, credentials: Credentials | None, insecure: Sequence[str], mirrors: Mapping[str, str]
     ) -> None:
         self._reference = reference
         self._credentials = credentials or Credentials()
-        mirror = (mirrors or {}).get(reference.domain, "").rstrip("/")
+        mirror = mirrors.get(reference.domain, "").rstrip("/")
         self._base = mirror or _base_url(reference.domain, insecure)
         self._authorization = f"Bearer {self._credentials.registry_token}" if self._credentials.registry_token else ""
         self._http = httpx.AsyncClient(

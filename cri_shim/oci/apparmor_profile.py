@@ -6,6 +6,8 @@ import shutil
 import subprocess
 from pathlib import Path
 
+from component_base.processes import text_of
+
 logger = logging.getLogger(__name__)
 
 NAME = "skiff-default"
@@ -17,11 +19,7 @@ PROFILE = Path(__file__).with_name("apparmor.txt")
 
 
 def is_enabled(sys: str = "/sys") -> bool:
-    try:
-        with open(os.path.join(sys, "module/apparmor/parameters/enabled"), encoding="ascii") as file:
-            return file.read(1) == "Y"
-    except OSError:
-        return False
+    return text_of(Path(sys, "module/apparmor/parameters/enabled")).startswith("Y")
 
 
 def find_parser() -> str | None:

@@ -177,56 +177,45 @@ async def _read_resizes(stream: SpdyStream, resizes: asyncio.Queue[tuple[int, in
             put_resize(resizes, value)
 
 
-class WebSocketChannels:
-    """Messages that begin with the channel's number; `read` distributes incoming ones."""
+async def websocket_channels(pipe: WebSocketPipe, wanted: WantedChannels, version: str) -> CommandChannels:
+    """Each message begins with its channel's number; a task distributes incoming ones."""
+    stdin, spoken, is_v5 = Input(), asyncio.Event(), version.startswith("v5")
 
-    def __init__(self, pipe: WebSocketPipe) -> None:
-        self._pipe = pipe
-        self.version = pipe.subprotocol or "channel.k8s.io"
-        self._stdin = Input()
-        self._resizes: asyncio.Queue[tuple[int, int]] = asyncio.Queue(8)
-        self._disconnected, self._spoken = asyncio.Event(), asyncio.Event()
-
-    async def channels(self, wanted: WantedChannels) -> CommandChannels:
-        if not self.version.startswith("v5"):
-            # An empty message tells the client that its process is about to start. Version 5 clients do not wait for
-            # it, and kubectl prints an error if it arrives before its streams are ready.
-            await self.send(STDOUT if wanted.stdout else STDERR if wanted.stderr else ERROR, b"")
-        return CommandChannels(
-            stdin=self._stdin.read if wanted.stdin else None,
-            stdout=partial(self.send, STDOUT) if wanted.stdout else None,
-            stderr=partial(self.send, STDERR) if wanted.stderr and not wanted.tty else None,
-            resizes=self._resizes,
-            disconnected=self._disconnected,
-            finish=self._finish,
-            tasks=[self._read_loop(wanted.stdin)],
-            spoken=self._spoken if self.version.startswith("v5") else None,
-        )
-
-    async def send(self, channel: int, data: bytes) -> None:
+    async def send(channel: int, data: bytes) -> None:
         try:
-            await self._pipe.send_on(channel, data)
+            await pipe.send_on(channel, data)
         except ConnectionError:
-            self._disconnected.set()
+            channels.disconnected.set()
             raise
 
-    async def _finish(self, status: bytes) -> None:
+    async def finish(status: bytes) -> None:
         if status:
-            await self.send(ERROR, status)
+            await send(ERROR, status)
 
-    async def _read_loop(self, stdin: bool) -> None:
-        while message := await self._pipe.receive_on():
+    async def distribute() -> None:
+        while message := await pipe.receive_on():
             channel, data = message
-            self._spoken.set()
-            if channel == STDIN and stdin:
-                await self._stdin.put(data)
+            spoken.set()
+            if channel == STDIN and wanted.stdin:
+                await stdin.put(data)
             elif channel == RESIZE:
-                try:
-                    value = json.loads(data)
-                except ValueError:
-                    continue
-                put_resize(self._resizes, value)
-            elif channel == CLOSE and self.version == "v5.channel.k8s.io" and data[:1] == bytes([STDIN]):
-                self._stdin.end()
-        self._disconnected.set()
-        self._stdin.end()
+                with contextlib.suppress(ValueError):
+                    put_resize(channels.resizes, json.loads(data))
+            elif channel == CLOSE and is_v5 and data[:1] == bytes([STDIN]):
+                stdin.end()
+        channels.disconnected.set()
+        stdin.end()
+
+    if not is_v5:
+        # An empty message tells the client that its process is about to start. Version 5 clients do not wait for
+        # it, and kubectl prints an error if it arrives before its streams are ready.
+        await pipe.send_on(STDOUT if wanted.stdout else STDERR if wanted.stderr else ERROR, b"")
+    channels = CommandChannels(
+        stdin=stdin.read if wanted.stdin else None,
+        stdout=partial(send, STDOUT) if wanted.stdout else None,
+        stderr=partial(send, STDERR) if wanted.stderr and not wanted.tty else None,
+        finish=finish,
+        tasks=[distribute()],
+        spoken=spoken if is_v5 else None,
+    )
+    return channels

@@ -79,8 +79,8 @@ class ConnectionPipe:
 class WebSocketPipe:
     """The server's side of a WebSocket; each `receive` returns the payload of one message."""
 
-    def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        self._wire = ConnectionPipe(reader, writer)
+    def __init__(self, wire: ConnectionPipe) -> None:
+        self._wire = wire
         self._protocol = ServerProtocol(max_size=MAX_MESSAGE)
         self._messages: list[bytes] = []
         self._parts: list[bytes] = []

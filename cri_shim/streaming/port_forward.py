@@ -4,7 +4,6 @@ SPDY (bare, or tunnelled in WebSocket messages): each connection is a pair of st
 their request id. WebSocket channels: the ports are named up front and each has two channels, data and error.
 """
 
-import asyncio
 import contextlib
 import logging
 import struct
@@ -12,7 +11,7 @@ from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Sequence
 
 from component_base.tasks import first_of
-from cri_shim.groups import task_group
+from cri_shim.groups import side_tasks
 from cri_shim.streaming.pipes import READ_SIZE, WebSocketPipe, write
 from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
 
@@ -26,9 +25,8 @@ WEBSOCKET_VERSIONS = (TUNNEL_PROTOCOL, "v4.channel.k8s.io", "v4.base64.channel.k
 async def serve_spdy(session: SpdySession, connect: Connect) -> None:
     """Pairs streams as they arrive and serves each pair in its own task, until the client disconnects."""
     waiting: dict[str, SpdyStream] = {}
-    served: set[asyncio.Task[None]] = set()
-    async with task_group() as group:
-        reading = group.create_task(session.run())
+    async with side_tasks() as start:  # they must be cancelled: a pod may be silent, or always have more to say
+        start(session.run())
         while (stream := await session.accept()) is not None:
             kind = stream.headers.get("streamtype", "")
             # Old clients send no id; they open the error stream before the data stream, with consecutive ids.
@@ -44,10 +42,7 @@ async def serve_spdy(session: SpdySession, connect: Connect) -> None:
                 await partner.reset()
             else:
                 data, error = (stream, partner) if kind == "data" else (partner, stream)
-                served.add(task := group.create_task(_forward_pair(data, error, connect)))
-                task.add_done_callback(served.discard)
-        for task in (reading, *served):  # a pod may be silent, or always have more to say
-            task.cancel()
+                start(_forward_pair(data, error, connect))
 
 
 async def _forward_pair(data: SpdyStream, error: SpdyStream, connect: Connect) -> None:
@@ -74,14 +69,13 @@ async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, write
             writer.write_eof()
 
     with contextlib.closing(writer):
-        async with task_group() as group:
-            sending = group.create_task(upstream())
+        async with side_tasks() as start:
+            start(upstream())
             try:
                 while chunk := await reader.read(READ_SIZE):
                     await data.write(chunk)
             except ConnectionError as failure:
                 await error.write(str(failure).encode())
-            sending.cancel()
 
 
 async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], connect: Connect) -> None:
@@ -108,7 +102,7 @@ async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], co
         for writer in writers.values():
             writer.close()  # which also ends reading
 
-    async with task_group() as group:
+    async with side_tasks() as start:
         readers = []
         for index, port in enumerate(ports):
             await pipe.send_on(2 * index, struct.pack("<H", port))
@@ -118,10 +112,9 @@ async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], co
             except OSError as failure:
                 await pipe.send_on(2 * index + 1, f"error forwarding port {port}: {failure}".encode())
                 continue
-            readers.append(group.create_task(downstream(2 * index, reader)))
-        sending = group.create_task(upstream())
+            readers.append(start(downstream(2 * index, reader)))
+        start(upstream())
         for task in readers:
             await task
-        sending.cancel()
         for writer in writers.values():
             writer.close()

@@ -11,6 +11,8 @@ import logging
 import secrets
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from functools import partial
+from http import HTTPStatus
 from typing import Protocol
 
 from websockets.exceptions import WebSocketException
@@ -18,16 +20,16 @@ from websockets.exceptions import WebSocketException
 from component_base.clock import Clock
 from component_base.hosts import authority
 from component_base.rpc import Code, RpcError
-from cri_shim.groups import task_group
+from cri_shim.groups import side_tasks
 from cri_shim.streaming import port_forward
 from cri_shim.streaming.channels import (
     SPDY_VERSIONS,
     WEBSOCKET_VERSIONS,
     CommandChannels,
     WantedChannels,
-    WebSocketChannels,
     spdy_channels,
     status_bytes,
+    websocket_channels,
 )
 from cri_shim.streaming.pipes import BytePipe, ConnectionPipe, WebSocketPipe, part
 from cri_shim.streaming.spdy_session import SpdySession
@@ -100,6 +102,7 @@ class StreamingServer:
         return f"{self._base}/{kind}/{token}"
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        wire = ConnectionPipe(reader, writer)
         try:
             async with asyncio.timeout(30):
                 head = await _read_head(reader)
@@ -107,13 +110,13 @@ class StreamingServer:
                 return
             ticket, upgrade = self._take(head.path), head.headers.get("upgrade", "").lower()
             if ticket is None:
-                await _refuse(writer, 404, "the streaming token is unknown, used or expired")
+                await _refuse(wire, 404, "the streaming token is unknown, used or expired")
             elif upgrade == "websocket":
-                await self._websocket(head, ticket, reader, writer)
+                await self._websocket(head, ticket, wire)
             elif upgrade.startswith("spdy/3.1"):
-                await self._spdy(head, ticket, reader, writer)
+                await self._spdy(head, ticket, wire)
             else:
-                await _refuse(writer, 400, "the request does not ask to upgrade to SPDY/3.1 or websocket")
+                await _refuse(wire, 400, "the request does not ask to upgrade to SPDY/3.1 or websocket")
         except (ConnectionError, TimeoutError, WebSocketException) as error:
             logger.debug("a streaming connection ended: %s", error)
         finally:
@@ -130,10 +133,8 @@ class StreamingServer:
         heard = query.removeprefix("heard=")
         return replace(ticket, heard=int(heard)) if heard != query and heard.isdecimal() else ticket
 
-    async def _websocket(
-        self, head: Head, ticket: Ticket, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
-        pipe = WebSocketPipe(reader, writer)
+    async def _websocket(self, head: Head, ticket: Ticket, wire: ConnectionPipe) -> None:
+        pipe = WebSocketPipe(wire)
         forwarding = ticket.kind == "portforward"
         offered = port_forward.WEBSOCKET_VERSIONS if forwarding else WEBSOCKET_VERSIONS
         if not await pipe.accept(head.raw, offered):
@@ -142,48 +143,43 @@ class StreamingServer:
             await self._forward(pipe, ticket)
         elif forwarding:
             await port_forward.serve_websocket_channels(
-                pipe, ticket.ports, lambda port: self._backend.connect(ticket.target, port)
+                pipe, ticket.ports, partial(self._backend.connect, ticket.target)
             )
         else:
-            channels = WebSocketChannels(pipe)
-            await self._command(ticket, await channels.channels(ticket.wanted), channels.version)
+            version = pipe.subprotocol or "channel.k8s.io"
+            await self._command(ticket, await websocket_channels(pipe, ticket.wanted, version), version)
         await pipe.close()
 
-    async def _spdy(
-        self, head: Head, ticket: Ticket, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
-    ) -> None:
+    async def _spdy(self, head: Head, ticket: Ticket, wire: ConnectionPipe) -> None:
         known = ("portforward.k8s.io",) if ticket.kind == "portforward" else SPDY_VERSIONS
         asked = [name.strip() for name in head.headers.get("x-stream-protocol-version", "").split(",") if name.strip()]
         version = next((name for name in known if name in asked), known[-1] if not asked else None)
         if version is None:
-            await _refuse(writer, 403, f"none of the stream protocols {', '.join(asked)} is known")
+            await _refuse(wire, 403, f"none of the stream protocols {', '.join(asked)} is known")
             return
-        writer.write(
+        await wire.send(
             f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"
             f"X-Stream-Protocol-Version: {version}\r\n\r\n".encode()
         )
-        pipe = ConnectionPipe(reader, writer)
         if ticket.kind == "portforward":
-            await self._forward(pipe, ticket)
+            await self._forward(wire, ticket)
             return
-        session = SpdySession(pipe)
-        async with task_group() as group:
-            reading = group.create_task(session.run())
-            try:
-                channels = await spdy_channels(session, ticket.wanted, version)
-                reading.add_done_callback(lambda _: channels.disconnected.set())
-                await self._command(ticket, channels, version)
-                await session.close()
-            finally:
-                reading.cancel()
+        session = SpdySession(wire)
+        async with side_tasks() as start:
+            reading = start(session.run())
+            channels = await spdy_channels(session, ticket.wanted, version)
+            reading.add_done_callback(lambda _: channels.disconnected.set())
+            await self._command(ticket, channels, version)
+            await session.close()
 
     async def _forward(self, pipe: BytePipe, ticket: Ticket) -> None:
-        await port_forward.serve_spdy(SpdySession(pipe), lambda port: self._backend.connect(ticket.target, port))
+        await port_forward.serve_spdy(SpdySession(pipe), partial(self._backend.connect, ticket.target))
 
     async def _command(self, ticket: Ticket, channels: CommandChannels, version: str) -> None:
         """Runs the process while other tasks serve its channels, then sends the result to the client."""
-        async with task_group() as group:
-            feeding = [group.create_task(task) for task in channels.tasks]
+        async with side_tasks() as start:
+            for work in channels.tasks:
+                start(work)
             exit_code, failure = 0, None
             try:
                 run = self._backend.exec if ticket.kind == "exec" else self._backend.attach
@@ -193,8 +189,6 @@ class StreamingServer:
                 failure = f"error {doing} container: {error}"
             with contextlib.suppress(ConnectionError):
                 await channels.finish(status_bytes(exit_code, failure, version))
-            for task in feeding:
-                task.cancel()
 
 
 async def _read_head(reader: asyncio.StreamReader) -> Head | None:
@@ -213,12 +207,10 @@ async def _read_head(reader: asyncio.StreamReader) -> Head | None:
     return Head(target.rpartition(" ")[0], headers, raw)
 
 
-async def _refuse(writer: asyncio.StreamWriter, code: int, sentence: str) -> None:
-    reasons = {400: "Bad Request", 403: "Forbidden", 404: "Not Found"}
+async def _refuse(wire: ConnectionPipe, code: int, sentence: str) -> None:
     body = sentence.encode() + b"\n"
-    writer.write(
-        f"HTTP/1.1 {code} {reasons[code]}\r\nContent-Type: text/plain\r\nConnection: close\r\n"
+    await wire.send(
+        f"HTTP/1.1 {code} {HTTPStatus(code).phrase}\r\nContent-Type: text/plain\r\nConnection: close\r\n"
         f"Content-Length: {len(body)}\r\n\r\n".encode()
         + body
     )
-    await writer.drain()

@@ -23,8 +23,7 @@ from cri_shim.containerd import assembly
 from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd.events import LATE_EVENT_SECONDS, ContainerdEvents
 from cri_shim.containers.containers import Containers
-from cri_shim.containers.lifecycle import UNKNOWN_EXIT
-from cri_shim.core import Core, EventFeed, Store
+from cri_shim.core import UNKNOWN_EXIT, Core, EventFeed, Store
 from cri_shim.docker.containers import DockerContainers
 from cri_shim.docker.docker_records import DockerRecords
 from cri_shim.docker.events import DockerEvents
@@ -57,10 +56,9 @@ def events_of(record: ContainerRecord, clock: ManualClock) -> ContainerdEvents:
     containerd: Any = Forgetful()
     store = Store(containerd)
     store.containers[record.id] = record
-    core = cast(
-        Core, SimpleNamespace(store=store, clock=clock, feed=EventFeed(), now_ns=lambda: int(clock.now() * 1e9))
-    )
-    return ContainerdEvents(core, containerd, cast(Any, None), containerd)
+    unused: Any = None
+    core = Core(unused, unused, store, unused, clock=clock)
+    return ContainerdEvents(core, containerd, unused, containerd)
 
 
 async def after_a_restart_of_containerd() -> tuple[ContainerRecord, ContainerdEvents, ManualClock]:

@@ -82,7 +82,7 @@ def registry(monkeypatch: pytest.MonkeyPatch) -> Registry:
 
 
 def puller(registry: Registry) -> ImagePuller:
-    return ImagePuller(registry, "amd64")  # type: ignore[arg-type]
+    return ImagePuller(registry, "amd64", (), {})  # type: ignore[arg-type]
 
 
 async def test_one_image_is_pulled_once_at_a_time(registry: Registry) -> None:

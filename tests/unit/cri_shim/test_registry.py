@@ -57,7 +57,7 @@ async def server() -> AsyncIterator[SmallServer]:
 
 
 def client_of(server: SmallServer, credentials: Credentials | None = None) -> RegistryClient:
-    return RegistryClient(parse_reference(f"{server.address}/team/app:1"), credentials)
+    return RegistryClient(parse_reference(f"{server.address}/team/app:1"), credentials, (), {})
 
 
 async def test_a_token_is_fetched_once_and_used(server: SmallServer) -> None:
@@ -149,7 +149,7 @@ async def test_a_registry_in_an_excluded_range_is_asked_without_the_proxy(
     monkeypatch.setattr(httpx, "AsyncHTTPTransport", transport)
     monkeypatch.setenv("HTTP_PROXY", f"http://{server.address}")
     monkeypatch.setenv("NO_PROXY", "10.0.0.0/8")
-    client = RegistryClient(parse_reference("10.1.2.3/team/app:1"), insecure=["10.1.2.3"])
+    client = RegistryClient(parse_reference("10.1.2.3/team/app:1"), None, insecure=["10.1.2.3"], mirrors={})
     assert (await client.manifest("1")).body == MANIFEST
     await client.close()
 
@@ -170,7 +170,7 @@ async def test_a_registry_without_tls_or_without_an_address() -> None:
     listening = await asyncio.start_server(refuse, "127.0.0.1", 0)
     name = f"127.0.0.1:{listening.sockets[0].getsockname()[1]}"
     for place, advice in ((name, f"skiff up --registry-mirror docker.io=http://{name}"), ("x.invalid", "no address")):
-        client = RegistryClient(parse_reference("app:1"), mirrors={"docker.io": f"https://{place}/"})
+        client = RegistryClient(parse_reference("app:1"), None, (), mirrors={"docker.io": f"https://{place}/"})
         with pytest.raises(RegistryError, match=re.escape(advice)):
             await client.manifest("1")
         await client.close()

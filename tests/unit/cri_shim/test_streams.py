@@ -17,7 +17,7 @@ from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
 from cri_shim.core import BACKLOG, EventFeed
-from cri_shim.groups import task_group
+from cri_shim.groups import side_tasks
 from cri_shim.streaming.channels import (
     STDOUT,
     CommandChannels,
@@ -481,9 +481,15 @@ async def test_a_groups_failure_is_raised_as_itself() -> None:
         raise ValueError("the one")
 
     async def run() -> None:
-        async with task_group() as group:
-            group.create_task(fail())
+        async with side_tasks() as start:
+            start(fail())
             await asyncio.sleep(1)
 
     with pytest.raises(ValueError, match="the one"):
         await run()
+
+
+async def test_side_tasks_end_with_their_block() -> None:
+    async with side_tasks() as start:
+        endless = start(asyncio.Event().wait())
+    assert endless.cancelled()

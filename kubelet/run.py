@@ -11,7 +11,7 @@ from component_base.clock import SystemClock
 from component_base.hosts import outward_address
 from component_base.http2.channel import Http2Channel
 from component_base.rng import system_rng
-from component_base.tasks import clock_changed, keep_up
+from component_base.tasks import all_of, clock_changed, keep_up, run_until
 from kubeclient.events import EventRecorder
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
@@ -122,12 +122,8 @@ class KubeletService:
             await server.start()
         log.info("kubelet of node %s is ready on %s:%d", settings.hostname, settings.address, servers[0].port)
         try:
-            async with asyncio.TaskGroup() as group:
-                parts = [(work, getattr(work, "__qualname__", "a part")) for work in self._work()]
-                tasks = [group.create_task(keep_up(work, name, self._clock)) for work, name in parts]
-                await stop.wait()
-                for task in tasks:
-                    task.cancel()
+            parts = (keep_up(work, getattr(work, "__qualname__", "a part"), self._clock) for work in self._work())
+            await run_until(stop, all_of(*parts))
         finally:
             for server in servers:
                 await server.stop()

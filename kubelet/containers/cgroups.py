@@ -63,6 +63,17 @@ class CgroupTree:
     def version(self) -> int:
         return 2 if (self.mount / "cgroup.controllers").exists() else 1
 
+    def folder(self, controller: str, path: str) -> Path:
+        """Where a cgroup has the files of this controller: in version 2, all are in one folder."""
+        return self.mount / ("" if self.version == 2 else controller) / path.strip("/")
+
+    def shares(self, path: str) -> int:
+        """A cgroup's part of the CPU, in the unit of version 1; 0 if it has ended."""
+        if self.version == 1:
+            return read_number(self.folder("cpu", path) / "cpu.shares")
+        weight = read_number(self.folder("cpu", path) / "cpu.weight")
+        return MIN_SHARES + (weight - 1) * 262142 // 9999 if weight else 0
+
     def _directories(self, path: str) -> list[tuple[str, Path]]:
         relative = path.strip("/")
         if self.version == 2:
@@ -73,7 +84,7 @@ class CgroupTree:
         """Creates the cgroup in each hierarchy. If the kernel refuses a limit, that is only logged. All limits stay as
         they are if the pod uses more memory than it may have from now on: the kernel would kill it.
         """
-        used = self.memory_bytes(path) or 0
+        used = self.memory_bytes(path)
         if limits.memory is not None and used > limits.memory:
             log.warning("%s keeps its memory limit: it uses %d bytes, more than %d", path, used, limits.memory)
             return
@@ -105,14 +116,7 @@ class CgroupTree:
     def recall(self, root: str) -> None:
         """What pods request that are older than this process. Otherwise they would share the part of one of them."""
         for path in self.pods(root).values():
-            if "/burstable/" not in path:
-                continue
-            if self.version == 1:
-                shares = int(_read_number(self.mount / "cpu" / path.strip("/") / "cpu.shares", 1) or 0)
-            else:
-                weight = int(_read_number(self.mount / path.strip("/") / "cpu.weight", 1) or 0)
-                shares = MIN_SHARES + (weight - 1) * 262142 // 9999 if weight else 0
-            if shares:  # otherwise the cgroup has ended
+            if "/burstable/" in path and (shares := self.shares(path)):
                 self.requested[path] = shares
 
     def _make(self, controller: str, directory: Path) -> None:
@@ -162,24 +166,21 @@ class CgroupTree:
                 found |= {entry.name[3:]: f"/{root}{middle}/{entry.name}" for entry in directory.glob("pod*")}
         return found
 
-    def cpu_seconds(self, path: str) -> float | None:
+    def cpu_seconds(self, path: str) -> float:
         """The CPU time used by a cgroup and those below it."""
         if self.version == 2:
-            fields = read_pairs(self.mount / path.strip("/") / "cpu.stat")
-            return fields.get("usage_usec", 0) / 1e6 if fields else None
-        return _read_number(self.mount / "cpuacct" / path.strip("/") / "cpuacct.usage", 1e9)
+            return read_pairs(self.folder("cpu", path) / "cpu.stat").get("usage_usec", 0) / 1e6
+        return read_number(self.folder("cpuacct", path) / "cpuacct.usage") / 1e9
 
-    def memory_bytes(self, path: str) -> float | None:
-        if self.version == 2:
-            return _read_number(self.mount / path.strip("/") / "memory.current", 1)
-        return _read_number(self.mount / "memory" / path.strip("/") / "memory.usage_in_bytes", 1)
+    def memory_bytes(self, path: str) -> int:
+        name = "memory.current" if self.version == 2 else "memory.usage_in_bytes"
+        return read_number(self.folder("memory", path) / name)
 
     def working_set(self, path: str) -> int | None:
         """The memory without what the kernel can take back at once: files that were not read lately."""
-        folder = self.mount / ("" if self.version == 2 else "memory") / path.strip("/")
         name = "inactive_file" if self.version == 2 else "total_inactive_file"
-        used, fields = self.memory_bytes(path), read_pairs(folder / "memory.stat")
-        return None if used is None or not fields else max(0, int(used) - fields.get(name, 0))
+        used, fields = self.memory_bytes(path), read_pairs(self.folder("memory", path) / "memory.stat")
+        return max(0, used - fields.get(name, 0)) if fields else None
 
     def limits_swap(self, path: str) -> bool:
         """Only cgroups of version 2 have this file, and only if the kernel counts swap."""
@@ -187,8 +188,7 @@ class CgroupTree:
 
     def processes(self, path: str) -> int:
         """The number of processes and threads in a cgroup and those below it."""
-        file = self.mount / ("" if self.version == 2 else "pids") / path.strip("/") / "pids.current"
-        return int(_read_number(file, 1) or 0)
+        return read_number(self.folder("pids", path) / "pids.current")
 
 
 def read_lines(file: Path) -> list[str]:
@@ -201,8 +201,7 @@ def read_pairs(file: Path) -> dict[str, int]:
     return {name: int(value) for name, _, value in pairs if value.isdigit()}
 
 
-def _read_number(file: Path, divisor: float) -> float | None:
-    try:
-        return int(file.read_text()) / divisor
-    except (OSError, ValueError):
-        return None
+def read_number(file: Path) -> int:
+    """0 if the file is gone, or says that there is no limit: `max` or -1."""
+    text = text_of(file)
+    return int(text) if text.isdigit() else 0

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from kubelet.containers.cgroups import CgroupTree, read_lines, read_pairs
+from kubelet.containers.cgroups import CgroupTree, read_lines, read_number, read_pairs
 
 #: The kernel writes a number near 2^63 where there is no limit.
 UNLIMITED = 1 << 62
@@ -57,14 +57,14 @@ class Counters:
 
 def read_counters(cgroups: CgroupTree, path: str, sys: Path = Path("/sys")) -> Counters:
     """`path` is the cgroup's, as `pod_cgroup_path` gives it."""
-    return _second(cgroups.mount / path.strip("/"), sys) if cgroups.version == 2 else _first(cgroups.mount, path, sys)
+    return _second(cgroups, path, sys) if cgroups.version == 2 else _first(cgroups, path, sys)
 
 
-def _first(mount: Path, path: str, sys: Path) -> Counters:
+def _first(cgroups: CgroupTree, path: str, sys: Path) -> Counters:
     """cgroups of version 1."""
-    cpu, memory, blkio = (mount / name / path.strip("/") for name in ("cpu", "memory", "blkio"))
+    cpu, memory, blkio = (cgroups.folder(name, path) for name in ("cpu", "memory", "blkio"))
     times, used = read_pairs(cpu / "cpu.stat"), read_pairs(memory / "memory.stat")
-    limit = _number(memory / "memory.limit_in_bytes")
+    limit = read_number(memory / "memory.limit_in_bytes")
     disks: dict[str, DiskCounts] = {}
     for file, fields in (("io_serviced", ("reads", "writes")), ("io_service_bytes", ("read_bytes", "written_bytes"))):
         for line in read_lines(blkio / f"blkio.throttle.{file}"):
@@ -76,9 +76,9 @@ def _first(mount: Path, path: str, sys: Path) -> Counters:
         periods=times.get("nr_periods", 0),
         throttled_periods=times.get("nr_throttled", 0),
         throttled_seconds=times.get("throttled_time", 0) / 1e9,
-        period=_number(cpu / "cpu.cfs_period_us"),
-        quota=max(0, _number(cpu / "cpu.cfs_quota_us")),
-        shares=_number(cpu / "cpu.shares"),
+        period=read_number(cpu / "cpu.cfs_period_us"),
+        quota=read_number(cpu / "cpu.cfs_quota_us"),
+        shares=cgroups.shares(path),
         memory_limit=limit if limit < UNLIMITED else 0,
         cache=used.get("total_cache", 0),
         swap=used.get("total_swap", 0),
@@ -87,11 +87,11 @@ def _first(mount: Path, path: str, sys: Path) -> Counters:
     )
 
 
-def _second(folder: Path, sys: Path) -> Counters:
+def _second(cgroups: CgroupTree, path: str, sys: Path) -> Counters:
     """cgroups of version 2."""
+    folder = cgroups.folder("", path)
     times, used = read_pairs(folder / "cpu.stat"), read_pairs(folder / "memory.stat")
     quota, _, period = next(iter(read_lines(folder / "cpu.max")), "max 100000").partition(" ")
-    weight = _number(folder / "cpu.weight")
     disks = {}
     for line in read_lines(folder / "io.stat"):
         words = [word.partition("=") for word in line.split()]
@@ -106,10 +106,10 @@ def _second(folder: Path, sys: Path) -> Counters:
         throttled_seconds=times.get("throttled_usec", 0) / 1e6,
         period=int(period),
         quota=int(quota) if quota.isdigit() else 0,
-        shares=2 + (weight - 1) * 262142 // 9999 if weight else 0,
-        memory_limit=_number(folder / "memory.max"),
+        shares=cgroups.shares(path),
+        memory_limit=read_number(folder / "memory.max"),
         cache=used.get("file", 0),
-        swap=_number(folder / "memory.swap.current"),
+        swap=read_number(folder / "memory.swap.current"),
         out_of_memory=read_pairs(folder / "memory.events").get("oom_kill", 0),
         disks=_named(disks, sys),
     )
@@ -128,8 +128,7 @@ def read_links(process: int, proc: Path = Path("/proc")) -> Links:
 
 def first_process(cgroups: CgroupTree, path: str) -> int:
     """A process in the cgroup; 0 if there is none."""
-    folder = cgroups.mount / ("" if cgroups.version == 2 else "memory") / path.strip("/")
-    return int(next(iter(read_lines(folder / "cgroup.procs")), "0"))
+    return int(next(iter(read_lines(cgroups.folder("memory", path) / "cgroup.procs")), "0"))
 
 
 def _named(disks: Mapping[str, DiskCounts], sys: Path) -> dict[str, DiskCounts]:
@@ -141,9 +140,3 @@ def _named(disks: Mapping[str, DiskCounts], sys: Path) -> dict[str, DiskCounts]:
         )
         found[f"/dev/{facts['DEVNAME']}" if "DEVNAME" in facts else number] = counts
     return found
-
-
-def _number(file: Path) -> int:
-    """0 if there is no number, such as for `max`."""
-    text = next(iter(read_lines(file)), "")
-    return int(text) if text.removeprefix("-").isdigit() else 0

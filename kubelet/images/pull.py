@@ -35,14 +35,7 @@ class LaunchError(Exception):
 
 class ImagePuller:
     def __init__(
-        self,
-        images: CriClient,
-        access: ImageAccess,
-        events: Events,
-        clock: Clock,
-        *,
-        own: NodeCredentials | None = None,
-        parallel: int = 1,
+        self, images: CriClient, access: ImageAccess, events: Events, clock: Clock, own: NodeCredentials, parallel: int
     ) -> None:
         self._images, self._access, self._events, self._clock = images, access, events, clock
         self._own = own
@@ -74,7 +67,7 @@ class ImagePuller:
             nonlocal known
             if known is None:
                 known = matching_credentials(image, await secrets())
-                known += await self._own.matching(image, pod) if self._own is not None else []
+                known += await self._own.matching(image, pod)
             return known
 
         here = present if policy != "Always" else None

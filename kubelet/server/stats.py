@@ -95,7 +95,7 @@ class Stats:
         observed = (seen for worker in agent.fleet.workers.values() for seen in worker.seen.containers)
         starts = {seen.id: seen.started_at for seen in observed if seen.state is State.RUNNING}
         found = [one for one in await agent.runtime.container_stats() if one.attributes.id in starts]
-        node_cpu = await asyncio.to_thread(agent.cgroups.cpu_seconds, "/") or 0.0
+        node_cpu = await asyncio.to_thread(agent.cgroups.cpu_seconds, "/")
         memory, disk = memory_use(), await asyncio.to_thread(read_disk, agent.settings.root)
         used = agent.machine.memory_bytes - memory.available
         return Sample(

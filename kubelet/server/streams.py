@@ -2,23 +2,17 @@
 
 import asyncio
 from collections.abc import Iterable
-from typing import Protocol
 from urllib.parse import urlsplit
 
-from serving.splice import Connection, request_head, splice
+from serving.protocol import Upgrade
+from serving.splice import request_head, splice
 
 CONNECT_SECONDS = 10.0
 #: Headers that are not passed on: the runtime's URL is enough to use it, and a client's credentials are not for it.
 _DROPPED = {b"host", b"authorization", b"content-length"}
 
 
-class Client(Protocol):
-    """A client that has asked for an upgrade, as `serving.protocol.Upgrade`."""
-
-    async def hijack(self) -> Connection: ...
-
-
-async def join(client: Client, method: str, url: str, headers: Iterable[tuple[bytes, bytes]]) -> None:
+async def join(client: Upgrade, method: str, url: str, headers: Iterable[tuple[bytes, bytes]]) -> None:
     """Returns when the session has ended. Raises OSError, with nothing answered yet, if the runtime is not there."""
     parts = urlsplit(url)
     async with asyncio.timeout(CONNECT_SECONDS):

@@ -13,12 +13,11 @@ from apimachinery import Obj, timestamps
 from apimachinery.quantity import ZERO, Quantity
 from kinds.podspec.node_matching import NodeSelector, Taint, node_matches, tolerates
 from kinds.podspec.resources import Amounts, together
+from kubelet import thresholds
 from kubelet.containers.resources import is_critical, pod_total, qos_class
 from kubelet.containers.security import apparmor_complaint
 from kubelet.containers.sysctls import AllowedSysctls, allowed_sysctls
 from kubelet.pod import Amount, Pod, Port
-
-MEMORY_PRESSURE = "MemoryPressure"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +75,7 @@ def _pressures(pod: Pod, node: NodeOffer) -> PodFailure | None:
     """With memory pressure only, the node still accepts pods that request memory, and those that tolerate the taint."""
     if not node.pressures or is_critical(pod):
         return None
-    if tuple(node.pressures) == (MEMORY_PRESSURE,):
+    if tuple(node.pressures) == (thresholds.MEMORY,):
         taint = Taint("node.kubernetes.io/memory-pressure", "NoSchedule")
         if qos_class(pod) != "BestEffort" or any(tolerates(t, taint) for t in pod.spec.tolerations or ()):
             return None

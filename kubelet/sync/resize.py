@@ -84,6 +84,6 @@ class Resizer:
     def _check_usage(self, what: str, group: str, limit: int | None) -> None:
         """Raises RuntimeFailure if the kernel would kill processes for the memory that they have already."""
         used = self._parts.cgroups.memory_bytes(group)
-        if limit and used is not None and used > limit:
+        if limit and used > limit:
             text = f"cannot decrease memory limits: attempting to set {what} memory limit ({limit})"
-            raise RuntimeFailure(Code.FAILED_PRECONDITION, f"{text} below current usage ({int(used)})")
+            raise RuntimeFailure(Code.FAILED_PRECONDITION, f"{text} below current usage ({used})")

@@ -21,6 +21,7 @@ from component_base.clock import Clock
 from component_base.pki import private_pem
 from component_base.rng import system_rng
 from kubeclient.failures import failures
+from kubeclient.views import Condition
 from kubelet.api import Api, node_path
 from kubelet.events import WARNING, Events, pod_reference
 from kubelet.objects import LateInformer, Wake
@@ -46,14 +47,8 @@ class _PodCertificateSpec(View, frozen=True):
     podUID: str = ""
 
 
-class _Condition(View, frozen=True):
-    type: str = ""
-    reason: str = ""
-    message: str = ""
-
-
 class _Status(View, frozen=True):
-    conditions: list[_Condition] | None = None
+    conditions: list[Condition] | None = None
     certificateChain: str = ""
     beginRefreshAt: str | None = None
     notAfter: str | None = None
@@ -204,13 +199,7 @@ DAY = 86400.0
 class _Token:
     text: str
     issued: float
-    expires: float
-    #: Set when it could not be renewed.
-    again: float = 0.0
-
-    @property
-    def renew_at(self) -> float:
-        return self.again or min(self.issued + 0.8 * (self.expires - self.issued), self.issued + DAY)
+    renew_at: float
 
 
 async def new_token(api: Api, pod: Pod, audience: str, seconds: int) -> Obj:
@@ -246,9 +235,10 @@ class TokenStore:
             if known is None:
                 raise
             log.warning("pod %s keeps its token, which cannot be renewed yet: %s", pod.full_name, error)
-            self._tokens[key] = replace(known, again=now + RETRY)
+            self._tokens[key] = replace(known, renew_at=now + RETRY)
             return known.text
-        self._tokens[key] = _Token(status["token"], now, timestamps.parse(status["expirationTimestamp"]))
+        lifetime = timestamps.parse(status["expirationTimestamp"]) - now
+        self._tokens[key] = _Token(status["token"], now, now + min(0.8 * lifetime, DAY))
         return str(status["token"])
 
     def renew_at(self, uid: str) -> float:

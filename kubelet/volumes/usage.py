@@ -2,9 +2,8 @@
 
 import asyncio
 import os
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass, field, replace
-from typing import Protocol
 
 from component_base.clock import Clock
 from component_base.last_figures import LastFigures
@@ -14,6 +13,7 @@ from kubelet.volumes.claims import HOST_PATH, NFS, ClaimedVolume, claim_name
 from kubelet.volumes.csi.driver import CAN
 from kubelet.volumes.csi.mounting import CsiVolumes
 from kubelet.volumes.csi.records import DriverRecord
+from kubelet.volumes.setup import PodVolumes
 from skiff_pb.csi import csi_pb2 as csi
 
 PERIOD = 60.0
@@ -35,15 +35,8 @@ class VolumeUse:
     at: float = field(default=0.0, compare=False)
 
 
-class Prepared(Protocol):
-    """`PodVolumes`."""
-
-    def prepared(self, uid: str) -> Mapping[str, str]: ...
-    def claimed(self, uid: str) -> Mapping[str, ClaimedVolume]: ...
-
-
 class VolumeMeter:
-    def __init__(self, volumes: Prepared, csi: CsiVolumes, clock: Clock) -> None:
+    def __init__(self, volumes: PodVolumes, csi: CsiVolumes, clock: Clock) -> None:
         self._volumes, self._csi = volumes, csi
         #: By the pod's uid and the volume's name, with its path.
         self._ready: dict[tuple[str, str], tuple[Pod, Volume, str]] = {}

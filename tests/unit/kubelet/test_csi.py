@@ -22,6 +22,7 @@ from kubelet.volumes.csi.records import DriverRecord
 from kubelet.volumes.csi.registry import NODE_IDS, NodeInfo, VolumeLimits
 from kubelet.volumes.disks import Disks
 from kubelet.volumes.payload import AttachLimitReached, NotAttachedYet, VolumeError
+from kubelet.volumes.setup import PodVolumes
 from kubelet.volumes.usage import VolumeMeter, VolumeUse
 from skiff_pb.csi import csi_pb2 as csi
 from tests.csi_driver import NAME
@@ -398,7 +399,7 @@ async def test_a_block_volume_is_a_device(make: Make) -> None:
     assert [one for one in devices.rglob("*") if one.name not in ("publish", "staging")] == []
 
 
-class Prepared:
+class Prepared(PodVolumes):
     """One volume, without a PodVolumes."""
 
     def __init__(self, path: str) -> None:

@@ -6,6 +6,7 @@ import asyncio
 import json
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -68,7 +69,8 @@ class Node:
 
     def restart(self, policy: str = NEVER_PRELOADED) -> None:
         self.access = ImageAccess(PullRecords(self.folder), Verification(policy), self.clock)
-        self.puller = ImagePuller(self.runtime, self.access, self.events, self.clock)
+        own = Mock(matching=AsyncMock(return_value=[]))
+        self.puller = ImagePuller(self.runtime, self.access, self.events, self.clock, own, parallel=1)
 
     async def start(self, *secrets: FetchedSecret, image: str = PRIVATE, policy: str = "IfNotPresent") -> str:
         """Why a container with this image waits; "" if it may start."""

@@ -128,7 +128,7 @@ async def test_a_session_is_passed_on_without_credentials() -> None:
         writer.write(b"done")
         writer.close()
 
-    client = Client()
+    client: Any = Client()
     headers = [(b"host", b"a"), (b"authorization", b"Bearer x"), (b"upgrade", b"SPDY/3.1"), (b"connection", b"Upgrade")]
     async with await asyncio.start_server(runtime, "127.0.0.1", 0) as server:
         place = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"

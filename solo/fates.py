@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from apimachinery.quantity import Quantity
+from apimachinery.quantity import ZERO, Quantity
 from apimachinery.selectors import Selector
 from kubeclient.views import Condition, Meta
 
@@ -29,7 +29,6 @@ CPU, MEMORY = "testing.skiff.dev/cpu", "testing.skiff.dev/memory"
 #: Each of these annotations sets the field of Script that has its name, unless its value cannot be read.
 _PARSERS: dict[str, Callable[[str], object]] = {AFTER: float, READY_AFTER: float, END_AFTER: float, EXIT_CODE: int}
 _PARSERS |= {FATE: str, LOGS: str, CPU: Quantity.parse, MEMORY: Quantity.parse}
-NOTHING = Quantity(0)
 #: These end the whole pod, whatever its restartPolicy says.
 FINAL = ("Completed", "Failed", "Evicted")
 FATES = (*FINAL, "Running", "Pending", "NotReady", "CrashLoopBackOff", "OOMKilled", "ImagePullBackOff")
@@ -91,8 +90,8 @@ class Script:
     commands: Mapping[str, str | int] = field(default_factory=dict)
     #: Port -> the port on loopback where its server listens, or the page that it answers to every HTTP request.
     ports: Mapping[int, int | str] = field(default_factory=dict)
-    cpu: Quantity = NOTHING
-    memory: Quantity = NOTHING
+    cpu: Quantity = ZERO
+    memory: Quantity = ZERO
 
     @property
     def ends(self) -> bool:

@@ -27,11 +27,12 @@ TOOLS = {
     "ip": "iproute2",
     "mount": "mount",
     "haproxy": "haproxy",
+    "CNI plugins": "containernetworking-plugins",
 }
 #: A host without a network still has their addresses. IPv4 addresses are labelled with their device.
 INNER_DEVICES = (BRIDGE, "docker0", kept_address.LABEL)
 CGROUPS = Path("/sys/fs/cgroup")
-CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "mount", "haproxy")
+CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "mount", "haproxy", "CNI plugins")
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,15 +46,16 @@ class Finding:
     fatal: bool = True
 
 
-def _needed(pods: bool) -> list[str]:
-    return [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
+def _needed(pods: bool) -> dict[str, str | None]:
+    """Where each tool is; None if it is missing."""
+    plugins = next((str(folder) for folder in CNI_FOLDERS if (folder / "bridge").exists()), None)
+    tools = [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
+    return {tool: plugins if tool == "CNI plugins" else shutil.which(tool) for tool in tools}
 
 
 def need_tools(pods: bool) -> None:
     """Raises SettingsError that names what is missing. Without `pods` the host runs no containers, and needs less."""
-    missing = {tool: TOOLS[tool] for tool in _needed(pods) if shutil.which(tool) is None}
-    if pods and not any((folder / "bridge").exists() for folder in CNI_FOLDERS):
-        missing["CNI plugins"] = "containernetworking-plugins"
+    missing = {tool: TOOLS[tool] for tool, path in _needed(pods).items() if path is None}
     if missing:
         packages = " ".join(sorted(set(missing.values())))
         raise SettingsError(
@@ -125,6 +127,12 @@ def as_root(command: str = "") -> str:
     return f"`sudo {program()} {command or shlex.join(sys.argv[1:])}`"
 
 
+def need_root(why: str) -> None:
+    """Raises SettingsError for all other users."""
+    if os.geteuid() != 0:
+        raise SettingsError(f"{why}; run {as_root()}")
+
+
 def program() -> str:
     """How to call this program, from any folder."""
     name = sys.argv[0]
@@ -136,13 +144,8 @@ def program() -> str:
 def inspect_host(pods: bool = True) -> list[Finding]:
     """Without `pods` the host runs no containers."""
     found = [Finding("root", os.geteuid() == 0, f"running as uid {os.geteuid()}", f"run as root: {as_root('up')}")]
-    for tool in _needed(pods):
-        path = shutil.which(tool)
+    for tool, path in _needed(pods).items():
         found.append(Finding(tool, path is not None, path or "not found", f"apt-get install {TOOLS[tool]}"))
-    if pods:
-        folder = next((str(f) for f in CNI_FOLDERS if (f / "bridge").exists()), "")
-        advice = "apt-get install containernetworking-plugins"
-        found.append(Finding("CNI plugins", bool(folder), folder or "not found", advice))
     address, advice = primary_ip(), "give this host an address, or pass --node-ip"
     found += [Finding("address", address is not None, address or "no address but loopback", advice)]
     if (CGROUPS / "cgroup.controllers").exists():

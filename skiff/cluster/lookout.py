@@ -25,12 +25,12 @@ from urllib.parse import urlsplit
 from component_base.clock import Clock
 from kubeclient.kubeconfig import APISERVERS
 from kubeclient.servers import listed
+from skiff.cluster.probe import accepts
 from skiff.cluster.settings import ClusterSettings, Layout
 
 log = logging.getLogger(__name__)
 
 LOOK_SECONDS, ASK_SECONDS = 15.0, 2.0
-CONNECT_SECONDS = 2.0
 #: Another machine may have got the address of a master, so it has to show a certificate after this time.
 TRUST_SECONDS = 300.0
 #: Answers are shorter than questions, so nobody can have us flood a third host.
@@ -141,7 +141,7 @@ class Lookout:
         """A master is lost if its own apiserver does not run although there are others, a worker if none answers."""
         known = [url for url in {self._wanted.server, *listed(self._file)} if url]
         if self._is_master:
-            return len(known) > 1 and not await _accepts("127.0.0.1", self._wanted.ports.apiserver)
+            return len(known) > 1 and not await accepts("127.0.0.1", self._wanted.ports.apiserver)
         for url in known:
             if await self._is_there(url):
                 return False
@@ -150,7 +150,7 @@ class Lookout:
     async def _is_there(self, url: str) -> bool:
         """Certificates cost a busy master more than connections, so it is rarely asked for one."""
         now = self._clock.monotonic()
-        if now < self._trusted.get(url, 0.0) and await _accepts(urlsplit(url).hostname or "", _port_of(url)):
+        if now < self._trusted.get(url, 0.0) and await accepts(urlsplit(url).hostname or "", _port_of(url)):
             return True
         self._trusted[url] = now + TRUST_SECONDS if await self._is_ours(url) else 0.0
         return self._trusted[url] > now
@@ -179,7 +179,7 @@ class Lookout:
                 port = self._wanted.ports.etcd_peer
             else:
                 tls = await asyncio.to_thread(ssl.create_default_context, cafile=str(pki / "ca.crt"))
-            return await _accepts(parts.hostname or "", port, tls)
+            return await accepts(parts.hostname or "", port, tls)
         except (OSError, ValueError):
             return False
 
@@ -201,13 +201,3 @@ def _names(url: str, host: str) -> bool:
 
 def _port_of(url: str) -> int:
     return urlsplit(url).port or 443
-
-
-async def _accepts(host: str, port: int, tls: ssl.SSLContext | None = None) -> bool:
-    try:
-        async with asyncio.timeout(CONNECT_SECONDS):
-            _, writer = await asyncio.open_connection(host, port, ssl=tls)
-    except (OSError, ValueError):
-        return False
-    writer.close()
-    return True

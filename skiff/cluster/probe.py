@@ -2,27 +2,23 @@
 
 import asyncio
 import ssl
+from contextlib import AsyncExitStack
 from pathlib import Path
 
 import httpx
 
 from skiff.cluster.plan import Probe
 
+CONNECT_SECONDS = 2.0
 TIMEOUT_SECONDS = 10.0  # a busy small host needs seconds for a handshake
 
 
-class Prober:
+class Prober(AsyncExitStack):
     """Keeps one HTTP client per CA file, since a TLS context costs more than a request."""
 
     def __init__(self) -> None:
+        super().__init__()
         self._clients: dict[Path | None, httpx.AsyncClient] = {}
-
-    async def __aenter__(self) -> "Prober":
-        return self
-
-    async def __aexit__(self, *_: object) -> None:
-        for client in self._clients.values():
-            await client.aclose()
 
     async def is_ready(self, probe: Probe) -> bool:
         try:
@@ -39,7 +35,18 @@ class Prober:
                     context = False
                 # Without the environment's proxies, which know nothing of this host.
                 self._clients[probe.ca] = httpx.AsyncClient(verify=context, timeout=TIMEOUT_SECONDS, trust_env=False)
+                self.push_async_callback(self._clients[probe.ca].aclose)
             response = await self._clients[probe.ca].get(probe.url)
             return response.status_code == 200
         except (OSError, httpx.HTTPError, TimeoutError):
             return False
+
+
+async def accepts(host: str, port: int, tls: ssl.SSLContext | None = None) -> bool:
+    try:
+        async with asyncio.timeout(CONNECT_SECONDS):
+            _, writer = await asyncio.open_connection(host, port, ssl=tls)
+    except (OSError, ValueError):
+        return False
+    writer.close()
+    return True

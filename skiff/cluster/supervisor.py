@@ -12,7 +12,7 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import Callable, Coroutine, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from pathlib import Path
 from subprocess import DEVNULL
@@ -23,6 +23,7 @@ from component_base import logs
 from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagSet
 from component_base.processes import describe_exit, end_foreign, wait_for_foreign
+from component_base.tasks import spawn
 from skiff.cluster import boot, errands, launch, plan, settings, shared_mounts, status
 from skiff.cluster.plan import Process
 from skiff.cluster.probe import Prober
@@ -230,18 +231,6 @@ def execute_next(layout: Layout) -> None:
         log.error("%s cannot follow as supervisor (%s); this one goes on", command[0], error.strerror)
 
 
-def begin(chore: Coroutine[None, None, None]) -> asyncio.Task[None]:
-    """Nobody waits for its result, so a failure is logged. (`component_base.tasks` would load uvloop, too.)"""
-
-    def tell(task: asyncio.Task[None]) -> None:
-        if not task.cancelled() and (error := task.exception()) is not None:
-            log.error("a chore of the supervisor failed", exc_info=error)
-
-    task = asyncio.ensure_future(chore)
-    task.add_done_callback(tell)
-    return task
-
-
 async def supervise(layout: Layout, finish: bool) -> None:
     wanted = settings.load(layout.settings)
     if wanted is None:
@@ -259,10 +248,10 @@ async def supervise(layout: Layout, finish: bool) -> None:
         loop = asyncio.get_running_loop()
         for number in (signal.SIGTERM, signal.SIGINT):
             loop.add_signal_handler(number, supervisor.stop)
-        chores = [begin(chore) for chore in errands.all_of(wanted, layout, clock, finish)]
+        chores = [spawn(chore, "chore of the supervisor") for chore in errands.all_of(wanted, layout, clock, finish)]
 
         def succeed() -> None:
-            chores.append(begin(supervisor.hand_over(lambda: execute_next(layout))))
+            chores.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
 
         loop.add_signal_handler(signal.SIGHUP, succeed)
         layout.supervisor_pid.write_text(f"{os.getpid()}\n")

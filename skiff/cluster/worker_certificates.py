@@ -3,7 +3,6 @@
 Also makes sure that the kubelet serves with a certificate from the authority that clients of kubelets trust.
 """
 
-import asyncio
 import ssl
 
 import httpx
@@ -17,6 +16,7 @@ from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster import certificates
 from skiff.cluster.addons import KUBELET_SERVING_CA, NODE_AGENT_PREFIX, NODE_AGENTS
+from skiff.cluster.probe import accepts
 from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
 
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
@@ -91,11 +91,7 @@ async def serves_verified(settings: ClusterSettings, layout: Layout, clock: Cloc
     context = ssl.create_default_context(cafile=str(layout.pki / KUBELET_CA_FILE))
     end = clock.monotonic() + seconds
     while clock.monotonic() < end:
-        try:
-            async with asyncio.timeout(SERVING_PAUSE_SECONDS * 4):
-                _, writer = await asyncio.open_connection(settings.node_ip, settings.ports.kubelet, ssl=context)
-            writer.close()
+        if await accepts(settings.node_ip, settings.ports.kubelet, context):
             return True
-        except (OSError, TimeoutError):
-            await clock.sleep(SERVING_PAUSE_SECONDS)
+        await clock.sleep(SERVING_PAUSE_SECONDS)
     return False

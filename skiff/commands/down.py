@@ -80,8 +80,7 @@ def _readable_settings(layout: Layout) -> settings.ClusterSettings | None:
 
 
 def _is_there(layout: Layout) -> bool:
-    if os.geteuid() != 0:
-        stop(f"stopping a cluster needs root; run {host.as_root()}")
+    host.need_root("stopping a cluster needs root")
     return layout.settings.exists() or launch.supervisor_pid(layout) != 0
 
 

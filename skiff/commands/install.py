@@ -1,6 +1,5 @@
 """`skiff install` and `skiff uninstall`: whether this host's part of the cluster starts at boot."""
 
-import os
 from pathlib import Path
 
 import click
@@ -18,7 +17,7 @@ def install(state_dir: Path) -> None:
     From then on systemd also watches the cluster, and `systemctl start` and `stop` are `skiff up` and `skiff down`.
     """
     layout = Layout.of(state_dir)
-    _need_root()
+    host.need_root("units of systemd belong to root")
     if not layout.settings.exists():
         stop(f"there is no cluster in {layout.state} to start; run `skiff up` or `skiff join` first")
     try:
@@ -36,11 +35,6 @@ def install(state_dir: Path) -> None:
 @STATE_DIR
 def uninstall(state_dir: Path) -> None:
     """Remove skiff.service. The cluster and its data stay, and what runs goes on."""
-    _need_root()
+    host.need_root("units of systemd belong to root")
     removed = boot.uninstall(Layout.of(state_dir))
     click.echo(f"{boot.UNIT} is removed." if removed else "This cluster does not start at boot; nothing was changed.")
-
-
-def _need_root() -> None:
-    if os.geteuid() != 0:
-        stop(f"units of systemd belong to root; run {host.as_root()}")

@@ -93,8 +93,7 @@ def join(
 
 async def joined(layout: Layout, wish: JoinOptions, clock: Clock, progress: Progress) -> ClusterSettings:
     """Settings of a host whose identities are on disk, asked for now or earlier. Raises SettingsError."""
-    if os.geteuid() != 0:
-        raise SettingsError(f"joining a cluster needs root, for containers and network; run {host.as_root()}")
+    host.need_root("joining a cluster needs root, for containers and network")
     host.need_tools(wish.pods)
     existing = settings.load(layout.settings)
     if existing is not None:

@@ -186,8 +186,7 @@ def docker_socket(address: str) -> str | None:
 
 def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None) -> ClusterSettings:
     """The settings to use. Raises SettingsError before anything is changed."""
-    if os.geteuid() != 0:
-        raise SettingsError(f"starting a cluster needs root, for containers and network; run {host.as_root()}")
+    host.need_root("starting a cluster needs root, for containers and network")
     check_finished(layout)
     existing = settings.load(layout.settings)
     host.need_tools(bool(given.get("pods", existing is None or existing.pods)))

@@ -1,7 +1,6 @@
 """`skiff upgrade`: changes a running host to this version of skiff."""
 
 import asyncio
-import os
 import subprocess
 from pathlib import Path
 
@@ -22,8 +21,7 @@ def upgrade(state_dir: Path) -> None:
     Install the new version beside the old one and run its `skiff upgrade`, on each master, then on each worker. If a
     service does not get ready, the earlier version runs again. Pods go on meanwhile.
     """
-    if os.geteuid() != 0:
-        stop(f"services belong to root; run {host.as_root()}")
+    host.need_root("services belong to root")
     clock, layout = SystemClock(), Layout.of(state_dir)
     progress = Progress(clock)
     try:

@@ -13,12 +13,13 @@ import pytest
 
 from component_base.clock import SystemClock
 from component_base.processes import describe_exit
+from component_base.tasks import spawn
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster import launch, starting, status
 from skiff.cluster.plan import Probe, Process
 from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.supervisor import Supervisor, backoff_seconds, begin, execute_next
+from skiff.cluster.supervisor import Supervisor, backoff_seconds, execute_next
 from tests.quick_clock import QuickClock
 from tests.waiting import until
 
@@ -309,9 +310,9 @@ async def test_a_chore_that_fails_is_logged(caplog: pytest.LogCaptureFixture) ->
     async def chore() -> None:
         raise OSError("no space left")
 
-    await asyncio.wait([begin(chore())])
+    await asyncio.wait([spawn(chore(), "chore of the supervisor")])
     await asyncio.sleep(0)
-    assert "a chore of the supervisor failed" in caplog.text
+    assert "chore of the supervisor failed" in caplog.text
     assert "no space left" in caplog.text
 
 

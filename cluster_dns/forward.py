@@ -57,20 +57,12 @@ class HostResolvers:
 
 
 class Forwarder:
-    def __init__(
-        self,
-        resolvers: Callable[[], Sequence[str]],
-        rng: Rng,
-        clock: Clock,
-        port: int = 53,
-        timeout: float = TIMEOUT_SECONDS,
-    ) -> None:
+    def __init__(self, resolvers: Callable[[], Sequence[str]], rng: Rng, clock: Clock, port: int = 53) -> None:
         self._resolvers = resolvers
         self._best = ""
         self._rng = rng
         self._clock = clock
         self._port = port
-        self._timeout = timeout
         #: Resolvers that have let a question time out, until `_check` ends -> whether they are skipped.
         self._silent: dict[str, bool] = {}
 
@@ -80,7 +72,7 @@ class Forwarder:
             if self._silent.get(resolver):
                 continue
             try:
-                async with asyncio.timeout(self._timeout):
+                async with asyncio.timeout(TIMEOUT_SECONDS):
                     answer = await (self._tcp if over_tcp else self._udp)(resolver, query)
             except TimeoutError:
                 if resolver not in self._silent:
@@ -96,7 +88,7 @@ class Forwarder:
     async def _check(self, resolver: str) -> None:
         """After a time-out: perhaps only the servers of that name are silent, and others have answers."""
         try:
-            async with asyncio.timeout(self._timeout):
+            async with asyncio.timeout(TIMEOUT_SECONDS):
                 await self._udp(resolver, _ROOT)
         except (TimeoutError, OSError):
             self._silent[resolver] = True

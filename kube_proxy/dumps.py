@@ -1,10 +1,11 @@
 """Netlink's attributes, each with a number for its meaning, and lists from the kernel: libraries take long for them."""
 
+import os
 import socket
 import struct
 from collections.abc import Iterator, Mapping
 
-REQUEST, _DUMP, _ERROR, _DONE = 0x1, 0x300, 2, 3
+REQUEST, _DUMP, ERROR, _DONE = 0x1, 0x300, 2, 3
 
 #: NETLINK_NETFILTER, and its numbers for families of tables.
 NETFILTER, FAMILIES = 12, {"ip": socket.AF_INET, "ip6": socket.AF_INET6, "bridge": 7}
@@ -28,17 +29,22 @@ def dump(kernel: socket.socket, kind: int, head: bytes, wanted: bytes = b"") -> 
     attributes. Take all answers before you use the connection for another question. Raises OSError.
     """
     kernel.send(message(kind, REQUEST | _DUMP, head + wanted))
+    for answer, _, body in answers(kernel):
+        if answer in (ERROR, _DONE):
+            return
+        yield body[: len(head)], parts(body[len(head) :])
+
+
+def answers(kernel: socket.socket) -> Iterator[tuple[int, int, bytes]]:
+    """Type, number and body of each message. Raises OSError for an error; ERROR without one is a confirmation."""
     while True:
         data, offset = kernel.recv(1 << 16), 0
         while offset < len(data):
-            size, answer = struct.unpack_from("=IH", data, offset)
-            if answer in (_ERROR, _DONE):
-                (code,) = struct.unpack_from("=i", data, offset + 16)
-                if code:
-                    raise OSError(-code, "the kernel does not tell")
-                return
-            start = offset + 16
-            yield data[start : start + len(head)], parts(data[start + len(head) : offset + size])
+            size, kind, _, number = struct.unpack_from("=IHHI", data, offset)
+            body = data[offset + 16 : offset + size]
+            if kind in (ERROR, _DONE) and (code := -struct.unpack_from("=i", body)[0]):
+                raise OSError(code, os.strerror(code))
+            yield kind, number, body
             offset += (size + 3) & ~3
 
 

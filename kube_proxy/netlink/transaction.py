@@ -1,13 +1,12 @@
 """Sends a change of a table to the kernel, which makes all of it or nothing."""
 
 import itertools
-import os
 import socket
 import struct
 from collections.abc import Iterator
 from contextlib import suppress
 
-from kube_proxy.dumps import FAMILIES, NETFILTER, connect, nested, text
+from kube_proxy.dumps import ERROR, FAMILIES, NETFILTER, answers, connect, nested, text
 from kube_proxy.netlink import sets
 from kube_proxy.netlink.rules import translate
 from kube_proxy.netlink.sets import UnknownWordsError
@@ -20,7 +19,6 @@ _NEW_CHAIN, _DELETE_CHAIN, _NEW_RULE, _DELETE_RULES, _NEW_SET, _DELETE_SET, _NEW
     _SUBSYSTEM << 8 | kind for kind in (3, 5, 6, 8, 9, 11, 12, 14)
 )
 _REQUEST, _ACK, _CREATE, _APPEND = 0x1, 0x4, 0x400, 0x800
-_ERROR = 2  # NLMSG_ERROR
 _SEND_BUFFER = 32  # SO_SNDBUFFORCE: root may exceed the system's limit
 #: Up to this size, a transaction fits into every system's socket buffers.
 _USUAL_BYTES = 1 << 16
@@ -104,7 +102,9 @@ class TableSocket:
             with suppress(PermissionError):  # in a container without the host's rights; then the system's limit holds
                 self._socket.setsockopt(socket.SOL_SOCKET, _SEND_BUFFER, 2 * len(packet))
         self._socket.send(packet)
-        _await_answer(self._socket, last)
+        for kind, number, _ in answers(self._socket):
+            if kind == ERROR and number == last:
+                return
 
     def close(self) -> None:
         if self._socket is not None:
@@ -117,19 +117,3 @@ def _flags(kind: int, is_last: bool) -> int:
     if kind in (_NEW_CHAIN, _NEW_RULE, _NEW_SET, _NEW_ELEMENTS):
         return _REQUEST | _CREATE | (_APPEND if kind == _NEW_RULE else 0) | (_ACK if is_last else 0)
     return _REQUEST | (_ACK if is_last else 0)
-
-
-def _await_answer(kernel: socket.socket, last: int) -> None:
-    """An answer has an error number, 0 for success, and the number of its message. Raises OSError."""
-    while True:
-        data = kernel.recv(1 << 16)
-        offset = 0
-        while offset + 20 <= len(data):
-            size, kind, _, number = struct.unpack_from("=IHHI", data, offset)
-            if kind == _ERROR:
-                (code,) = struct.unpack_from("=i", data, offset + 16)
-                if code:
-                    raise OSError(-code, os.strerror(-code))
-                if number == last:
-                    return
-            offset += (size + 3) & ~3

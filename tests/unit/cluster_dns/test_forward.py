@@ -44,14 +44,18 @@ async def resolver() -> AsyncIterator[Resolver]:
     transport.close()
 
 
-async def test_the_answer_carries_the_id_of_the_question(resolver: Resolver) -> None:
-    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port, 5)
+async def test_the_answer_carries_the_id_of_the_question(resolver: Resolver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 5)
+    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
     assert await forwarder.ask(QUERY, over_tcp=False) == b"\x12\x34answer"
 
 
-async def test_a_silent_resolver_rests_and_is_asked_again_later(resolver: Resolver) -> None:
+async def test_a_silent_resolver_rests_and_is_asked_again_later(
+    resolver: Resolver, monkeypatch: pytest.MonkeyPatch
+) -> None:
     clock = ManualClock()
-    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), clock, resolver.port, 0.1)
+    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 0.1)
+    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), clock, resolver.port)
     resolver.speaks = False
     for _ in range(9):
         with pytest.raises(NoAnswer):
@@ -67,8 +71,11 @@ async def test_a_silent_resolver_rests_and_is_asked_again_later(resolver: Resolv
     raise AssertionError("the resolver was not asked again")
 
 
-async def test_a_name_whose_servers_are_silent_keeps_no_other_from_an_answer(resolver: Resolver) -> None:
-    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port, 1)
+async def test_a_name_whose_servers_are_silent_keeps_no_other_from_an_answer(
+    resolver: Resolver, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 1)
+    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
     questions = [forwarder.ask(QUERY + kind, over_tcp=False) for kind in (b"dead A", b"dead AAAA")]
     assert [type(one) for one in await asyncio.gather(*questions, return_exceptions=True)] == [NoAnswer] * 2
     assert await forwarder.ask(QUERY, over_tcp=False) == b"\x12\x34answer"

@@ -139,7 +139,8 @@ async def test_a_client_that_reads_no_answers_is_let_go(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize("greedy", [1, 5])
-async def test_pods_whose_questions_hang_leave_room_for_another(greedy: int) -> None:
+async def test_pods_whose_questions_hang_leave_room_for_another(greedy: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", SECONDS)
     transport, end = Transport(), asyncio.Event()
 
     class Resolver(Forwarder):
@@ -150,7 +151,7 @@ async def test_pods_whose_questions_hang_leave_room_for_another(greedy: int) -> 
 
     dead, alive = (dns.message.make_query(f"{name}.example", "A").to_wire() for name in ("dead", "alive"))
     async with asyncio.TaskGroup() as tasks:
-        forwarder = Resolver(lambda: ["192.0.2.1"], system_rng(), ManualClock(), timeout=SECONDS)
+        forwarder = Resolver(lambda: ["192.0.2.1"], system_rng(), ManualClock())
         server = DnsServer(Zone("cluster.local"), AUDIENCE, forwarder, tasks)
         server.connection_made(transport)
         for number in range(2500):

@@ -3,7 +3,7 @@
 import asyncio
 from typing import Any
 
-from apimachinery.errors import StatusError
+from apimachinery.errors import tolerate
 from kubeclient.rest import RestClient
 
 NAMESPACES = "/api/v1/namespaces"
@@ -86,12 +86,8 @@ async def start(client: RestClient, name: str) -> None:
 async def end(client: RestClient, name: str) -> None:
     """Returns when the namespace is gone. There are no kubelets, so its pods have to be forced."""
     await client.delete(f"{NAMESPACES}/{name}")
-    while True:
-        try:
+    with tolerate(404):
+        while True:
             await client.delete(f"{NAMESPACES}/{name}/pods", {"gracePeriodSeconds": 0})
             await client.get(f"{NAMESPACES}/{name}")
-        except StatusError as error:
-            if error.code == 404:
-                return
-            raise
-        await asyncio.sleep(0.2)
+            await asyncio.sleep(0.2)

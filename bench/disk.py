@@ -9,15 +9,9 @@ import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NamedTuple
 
 #: Full tables from the start: the kernel would fill them later, while we measure.
 _FORMAT = ("mkfs.ext4", "-q", "-F", "-b", "4096", "-E", "lazy_itable_init=0,lazy_journal_init=0")
-
-
-class Written(NamedTuple):
-    bytes: int
-    syncs: int
 
 
 class Disk:
@@ -25,10 +19,10 @@ class Disk:
         self.folder = folder
         self._counters = Path("/sys/block", device.rpartition("/")[2], "stat")
 
-    def written(self) -> Written:
-        """So far. Flushes are what a sync ends with; the journal's commits have two more."""
+    def written(self) -> tuple[int, int]:
+        """Bytes and flushes so far. Flushes are what a sync ends with; the journal's commits have two more."""
         fields = self._counters.read_text().split()
-        return Written(int(fields[6]) * 512, int(fields[15]))
+        return int(fields[6]) * 512, int(fields[15])
 
 
 @contextmanager

@@ -116,15 +116,12 @@ class Lab:
             host.end("haproxy")
         disconnect(self.hosts)
 
-    def kubeconfig(self) -> dict[str, Any]:
+    def write_kubeconfig(self, path: Path) -> None:
         """The admin's, for whoever reaches the hosts."""
         config: dict[str, Any] = yaml.safe_load((self.masters[0].kubeconfigs / "admin.conf").read_text())
         (cluster,) = config["clusters"]
         cluster["cluster"] |= {"server": f"https://{self.entrance.address}:6443", "tls-server-name": SERVER_NAME}
-        return config
-
-    def write_kubeconfig(self, path: Path) -> None:
-        user_kubeconfig.write(path, self.kubeconfig())
+        user_kubeconfig.write(path, config)
 
     def _store_flags(self) -> tuple[str, ...]:
         if not self.stores:

@@ -6,9 +6,7 @@ They share this machine's programs, files and processes, so `skiff` runs on them
 """
 
 import contextlib
-import json
 import os
-import re
 import shlex
 import shutil
 import signal
@@ -51,10 +49,6 @@ class Lan:
         return f"{self.name}-lan"
 
 
-#: For tests: this machine is not connected to it.
-APART = Lan("skiff-masters", "10.89.91")
-
-
 @dataclass(frozen=True)
 class Host:
     """`number` is the last part of the host's address."""
@@ -62,7 +56,7 @@ class Host:
     name: str
     number: int
     folder: Path
-    lan: Lan = APART
+    lan: Lan
 
     @property
     def namespace(self) -> str:
@@ -89,19 +83,6 @@ class Host:
         done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_SECONDS, check=False)
         assert done.returncode == 0 or not check, f"{shlex.join(command)}\n{done.stdout}\n{done.stderr}\n{self.logs()}"
         return done
-
-    def up(self, *flags: str) -> None:
-        """As a master that is no node."""
-        self.skiff("up", "--no-pods", "--no-kubeconfig", *flags)
-
-    def invitation(self) -> list[str]:
-        """The arguments for `skiff` in the command for further masters."""
-        line = self.skiff("token", "create", "--control-plane").stdout
-        assert re.search(r" --control-plane --certificate-key [0-9a-f]{64}\n", line), line
-        return line.split()[1:]
-
-    def join(self, invitation: list[str]) -> None:
-        self.skiff(*invitation, "--no-pods")
 
     def move(self, number: int) -> "Host":
         """Gives the host another address on the same network; returns the host as it is then."""
@@ -139,8 +120,7 @@ class Host:
 
     def pids(self) -> dict[str, int]:
         """The process ids of the services, by name."""
-        noted = json.loads((self.folder / "run" / "status.json").read_text())
-        return {process["name"]: process["pid"] for process in noted["processes"]}
+        return {process.name: process.pid for process in status.processes(Layout.of(self.folder).status)}
 
     def logs(self) -> str:
         ends = (path.read_text(errors="replace").splitlines()[-10:] for path in (self.folder / "log").glob("*.log"))

@@ -6,6 +6,7 @@ The tests run in order: the masters join once for the module, and the second tes
 from __future__ import annotations
 
 import os
+import re
 import shutil
 import tempfile
 from collections.abc import Iterator
@@ -14,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.hosts import Host, connect, disconnect
+from lab.hosts import Host, Lan, connect, disconnect
 from skiff.cluster import versions
 from tests.integration.masters.clients import cluster_settings, eventually, stored, written_meanwhile
 
@@ -28,13 +29,15 @@ def masters() -> Iterator[list[Host]]:
     if os.geteuid() != 0 or shutil.which("nft") is None:
         pytest.skip("masters need root and nftables")
     folder = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
-    hosts = [Host(name, number, folder / name) for number, name in enumerate(NAMES, 1)]
+    lan = Lan("skiff-masters", "10.89.91")  # this machine is not connected to it
+    hosts = [Host(name, number, folder / name, lan) for number, name in enumerate(NAMES, 1)]
     try:
         connect(hosts)
-        hosts[0].up()
-        invitation = hosts[0].invitation()
+        hosts[0].skiff("up", "--no-pods", "--no-kubeconfig")
+        line = hosts[0].skiff("token", "create", "--control-plane").stdout
+        assert re.search(r" --control-plane --certificate-key [0-9a-f]{64}\n", line), line
         with ThreadPoolExecutor() as pool:
-            list(pool.map(lambda host: host.join(invitation), hosts[1:]))
+            list(pool.map(lambda host: host.skiff(*line.split()[1:], "--no-pods"), hosts[1:]))
         yield hosts
     finally:
         for host in hosts:

@@ -17,7 +17,7 @@ const EVENTS = {
   Pulled: ["kubelet", "kubelet/images/pull.py"],
   BackOff: ["kubelet", "kubelet/sync/executor.py"],
   Created: ["kubelet", "kubelet/sync/launch.py"],
-  Started: ["kubelet", "cri_shim/containers/lifecycle.py"],
+  Started: ["kubelet", "cri_shim/containers/containers.py"],
   Unhealthy: ["kubelet", "kubelet/prober/workers.py"],
   Killing: ["kubelet", "kubelet/sync/stop.py"],
 };

@@ -39,13 +39,13 @@ def look(plane: Plane, disk: Disk | None) -> tuple[float, float, float, float]:
 
 
 async def beat(plane: Plane) -> None:
-    """Until the apiserver ends, a node's kubelet renews its Lease."""
+    """Until the first service ends, a node's kubelet renews its Lease."""
     async with RestClient(plane.config) as client:
         ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}
         node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"}, "status": {"conditions": [ready]}}
         uid = (await client.create("/api/v1/nodes", node))["metadata"]["uid"]
         renewing = asyncio.create_task(NodeLease(client, SystemClock(), "n", 80).run(lambda: uid))
-        await asyncio.to_thread(plane.server.process.wait)
+        await asyncio.to_thread(plane.processes["scheduler"].process.wait)
         renewing.cancel()
 
 

@@ -14,7 +14,7 @@ import argparse
 import asyncio
 import itertools
 import time
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -72,20 +72,21 @@ class Load:
         self.times: dict[str, list[float]] = defaultdict(list)
         self._client, self._group = client, group
         #: Connections that wait for a request: of each node that has begun, and under None those of all other clients.
-        self._free: dict[int | None, asyncio.Queue[LeanConnection]] = defaultdict(asyncio.Queue)
+        #: Not an `asyncio.Queue`: who puts one back could take it again, and send the first who waits to the end.
+        self._free: dict[int | None, tuple[deque[LeanConnection], asyncio.Semaphore]] = {}
         self._leases: dict[int, bytes] = {}
         self._born: dict[str, float] = {}
         self._steps: set[tuple[str, str]] = set()
         self.running = 0
 
     def use(self, connections: list[LeanConnection], node: int | None = None) -> None:
-        for connection in connections:
-            self._free[node].put_nowait(connection)
+        self._free[node] = deque(connections), asyncio.Semaphore(len(connections))
 
     async def ask(self, verb: str, method: str, path: str, body: Any = None, node: int | None = None) -> bytes:
         """The answer; empty if others were faster. The time counts waits for a free connection and after a 429, too."""
-        free, answer = self._free.get(node, self._free[None]), None
-        began, connection = time.monotonic(), await free.get()
+        (free, turn), began = self._free.get(node, self._free[None]), time.monotonic()
+        await turn.acquire()
+        connection, answer = free.popleft(), None
         request = connection.prepared(method, path, body, MERGE if method == "PATCH" else "application/json")
         while answer is None:
             try:
@@ -97,7 +98,8 @@ class Load:
                     answer = b""
                 else:
                     raise
-        free.put_nowait(connection)
+        free.append(connection)
+        turn.release()
         self.times[verb].append(time.monotonic() - began)
         return answer
 

@@ -135,7 +135,8 @@ def main() -> int:
         missing = [name for name in PROGRAMS if not (arguments.upstream / name).is_file()]
         if missing:
             parser.error(f"{arguments.upstream} lacks {' and '.join(missing)}")
-    signal.signal(signal.SIGTERM, _stop)
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, _stop)
     parts = [stories if wanted in (CONTROLLERS, STORIES) else requests] if wanted else [requests, stories]
     report, done = Report(), []
     try:

@@ -94,6 +94,7 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
             if not line["found"]:  # the others are played again, since somebody may have mended them
                 chosen.pop(line["name"], None)
         done = itertools.count((earlier := total - len(chosen)) + 1)
+        print(f"({len(chosen)} of {total} stories are still to be played)", file=sys.stderr)
 
         def note(line: dict[str, Any]) -> None:
             print(json.dumps(line), file=file, flush=True)

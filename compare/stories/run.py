@@ -3,6 +3,7 @@
 import asyncio
 import copy
 import json
+import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import asdict
@@ -179,6 +180,8 @@ async def told(
                 story = story[:steps]
                 if end and not signs(end) <= known:
                     known.update(signs(end))
+                    fields = ", ".join(sorted({field for _, field in end}))
+                    print(f"({name} differs in {fields}; making it shorter takes some minutes)", file=sys.stderr)
                     story, end = await theatre.shortest(story, end)
                     end = await theatre.confirmed(story, end)
                     known.update(signs(end))

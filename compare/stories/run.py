@@ -1,7 +1,6 @@
 """Plays stories on both clusters, several at once, and shortens those that end differently."""
 
 import asyncio
-import copy
 import json
 import sys
 import time
@@ -101,7 +100,7 @@ def signs(end: End) -> set[tuple[str, str, str]]:
 
 
 def without(story: Story, parts: Collection[Part]) -> Story:
-    changed = copy.deepcopy(list(story))
+    changed = json.loads(json.dumps(story))  # steps may share parts, and would in a deep copy, too
     for number, path in parts:
         part = changed[number]
         for key in path[:-1]:

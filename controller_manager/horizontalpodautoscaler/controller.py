@@ -12,7 +12,6 @@ import msgspec
 
 from apimachinery import Obj, selectors, timestamps
 from apimachinery.errors import StatusError
-from apimachinery.selectors import Selector
 from controller_manager import conditions
 from controller_manager.horizontalpodautoscaler.measurements import Failed, ReplicaProposal, Situation, measure
 from controller_manager.horizontalpodautoscaler.pace import History, Range, next_step
@@ -26,6 +25,7 @@ from kubeclient.failures import failures
 from kubeclient.informer import Informers
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Syncer
+from kubeclient.selections import Selections
 
 log = logging.getLogger(__name__)
 
@@ -82,31 +82,6 @@ class _Round:
         }
 
 
-class Selectors:
-    """Those of the autoscalers' targets, each under its namespace and a label that it demands and few others do."""
-
-    def __init__(self) -> None:
-        self._places: dict[str, tuple[str, ...]] = {}
-        self._at: dict[tuple[str, ...], dict[str, Selector]] = {}
-
-    def put(self, key: str, selector: Selector) -> None:
-        self.remove(key)
-        namespace = key.partition("/")[0]
-        exact = [(namespace, one.key, *one.values) for one in selector.requirements if one.operator == "="]
-        self._places[key] = min(exact, key=lambda place: len(self._at.get(place, ())), default=(namespace,))
-        self._at.setdefault(self._places[key], {})[key] = selector
-
-    def remove(self, key: str) -> None:
-        if (place := self._places.pop(key, None)) is not None:
-            del self._at[place][key]
-            if not self._at[place]:
-                del self._at[place]
-
-    def matching(self, namespace: str, labels: dict[str, str]) -> list[str]:
-        near = (self._at.get((namespace, *label), {}) for label in ((), *labels.items()))
-        return [key for some in near for key, selector in some.items() if selector.matches(labels)]
-
-
 class HorizontalPodAutoscalerController(Syncer):
     name = "horizontalpodautoscaler"
 
@@ -122,7 +97,7 @@ class HorizontalPodAutoscalerController(Syncer):
         self._sources = Sources(client, self._kinds)
         self._uids: dict[str, str] = {}
         self._histories: dict[str, History] = {}
-        self._selectors = Selectors()
+        self._selectors = Selections[str]()
         #: The revisions of the last status that was written for each.
         self._wrote: dict[str, int] = {}
 
@@ -134,7 +109,7 @@ class HorizontalPodAutoscalerController(Syncer):
         if found is None or found.metadata.uid != self._uids.get(key):  # it may have the name of a deleted one
             for kept in (self._histories, self._wrote, self._uids):
                 kept.pop(key, None)
-            self._selectors.remove(key)
+            self._selectors.remove(key.partition("/")[0], key)
         if found is None:
             return None
         self._uids[key] = found.metadata.uid
@@ -182,7 +157,11 @@ class HorizontalPodAutoscalerController(Syncer):
         elif 0 < current < least:
             desired, reason = least, "Current number of replicas below Spec.MinReplicas"
         else:
-            answer = await self._ask(this, scale)
+            try:
+                answer = await self._ask(this, scale)
+            except GaveUp as error:
+                this.tell("FailedComputeMetricsReplicas", str(error))
+                raise
             reason = "All metrics below target" if answer.replicas < current else ""
             if answer.replicas > current:
                 reason = f"{answer.name} above target"
@@ -228,13 +207,9 @@ class HorizontalPodAutoscalerController(Syncer):
         raise GaveUp(text)
 
     async def _ask(self, this: _Round, scale: Obj) -> ReplicaProposal:
-        """The result of the metric that needs most replicas."""
+        """The result of the metric that needs most replicas. Raises GaveUp."""
         spec = this.found.spec
-        try:
-            situation = await self._situation(this, scale)
-        except GaveUp as error:
-            this.tell("FailedComputeMetricsReplicas", str(error))
-            raise
+        situation = await self._situation(this, scale)
         answers: list[ReplicaProposal] = []
         failures: list[Failed] = []
         for one in spec.metrics:
@@ -254,9 +229,7 @@ class HorizontalPodAutoscalerController(Syncer):
             message = f"the HPA was unable to compute the replica count: {first.problem}"
             this.mark("ScalingActive", False, first.reason, message)
             count = f"{len(failures)} invalid out of {len(spec.metrics)}"
-            sentence = f"invalid metrics ({count}), first error is: {first}"
-            this.tell("FailedComputeMetricsReplicas", sentence)
-            raise GaveUp(sentence)
+            raise GaveUp(f"invalid metrics ({count}), first error is: {first}")
         message = f"the HPA was able to successfully calculate a replica count from {best.name}"
         this.mark("ScalingActive", True, "ValidMetricFound", message)
         return best
@@ -274,7 +247,8 @@ class HorizontalPodAutoscalerController(Syncer):
             problem = f"couldn't convert selector into a corresponding internal selector object: {error}"
             self._refuse(this, "InvalidSelector", problem)
         meta, settings = this.found.metadata, self._settings
-        self._selectors.put(meta.key, selector)
+        demanded = [(one.key, *one.values) for one in selector.requirements if one.operator == "="]
+        self._selectors.put(meta.namespace, meta.key, demanded, selector.matches)
         path, query = f"/api/v1/namespaces/{meta.namespace}/pods", {"labelSelector": text, "resourceVersion": "0"}
         pods = msgspec.json.decode(await self._client.get_bytes(path, query), type=Listed[Pod]).items or []
         rivals = sorted({key for pod in pods for key in self._selectors.matching(meta.namespace, pod.metadata.labels)})

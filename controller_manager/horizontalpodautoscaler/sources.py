@@ -113,10 +113,9 @@ class Sources:
         start = "unable to fetch metrics from custom metrics API: "
         try:
             group = await self._client.get(f"/apis/{CUSTOM}")
-        except StatusError as error:
-            known = error.code != 404
-            raise Unknown(f"{start}{error if known else f'no custom metrics API ({CUSTOM}) registered'}") from error
         except failures(ValueError) as error:
+            if isinstance(error, StatusError) and error.code == 404:
+                raise Unknown(f"{start}no custom metrics API ({CUSTOM}) registered") from error
             raise Unknown(f"{start}{str(error) or type(error).__name__}") from error
         preferred = (group.get("preferredVersion") or {}).get("version")
         for version in (preferred, *(one["version"] for one in group.get("versions") or ())):

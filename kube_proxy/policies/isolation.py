@@ -5,18 +5,19 @@ select share a chain, so a new pod of a Deployment costs one element per directi
 policies by way of groups, so one policy more changes few rules even if there are thousands.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 
 from kube_proxy.policies import matches
-from kube_proxy.policies.peers import PeerSets, Selections
+from kube_proxy.policies.peers import PeerSets
 from kube_proxy.policies.table import EGRESS, INGRESS, ITSELF
 from kube_proxy.policies.views import NetworkPolicy, NetworkPolicyRule, PodAddress
 from kube_proxy.rules.base import Network
 from kube_proxy.rules.draft import Draft
 from kube_proxy.rules.ruleset import NAME_LIMIT
+from kubeclient.selections import Selections
 
 #: The names of directions in policies, and the map for each.
 MAPS = {"Ingress": INGRESS, "Egress": EGRESS}
@@ -62,7 +63,7 @@ class Isolation:
         #: By namespace and name.
         self._policies: dict[str, dict[str, PolicyInUse]] = {}
         #: The names of policies, by namespace.
-        self._selections: defaultdict[str, Selections[str]] = defaultdict(Selections)
+        self._selections = Selections[str]()
         self._pods: dict[str, dict[str, Isolated]] = {}
         self._verdicts: dict[tuple[str, ...], PolicyChain] = {}
         self._made: Counter[str] = Counter()
@@ -75,8 +76,7 @@ class Isolation:
         namespace, name = pod.metadata.namespace, pod.metadata.name
         found = self._pods.setdefault(namespace, {}).setdefault(name, Isolated(pod))
         found.pod = pod
-        selections = self._selections.get(namespace)
-        self._select(found, set(selections.matching(pod.metadata.labels)) if selections is not None else set())
+        self._select(found, set(self._selections.matching(namespace, pod.metadata.labels)))
 
     def remove_pod(self, pod: PodAddress) -> None:
         found = self._pods.get(pod.metadata.namespace, {}).pop(pod.metadata.name, None)
@@ -102,9 +102,7 @@ class Isolation:
         namespace, name = policy.metadata.namespace, policy.metadata.name
         selector, all_of_namespace = policy.spec.podSelector, self._policies.setdefault(namespace, {})
         old = all_of_namespace.get(name)
-        if old is not None:
-            self._selections[namespace].remove(name, old.made.spec.podSelector)
-        self._selections[namespace].add(name, selector)
+        self._selections.put(namespace, name, selector.matchLabels.items(), selector.matches)
         new = all_of_namespace[name] = PolicyInUse(policy)
         pods = [(one, selector.matches(one.pod.metadata.labels)) for one in self._pods.get(namespace, {}).values()]
         new.users = sum(is_chosen for _, is_chosen in pods)
@@ -120,9 +118,9 @@ class Isolation:
 
     def remove_policy(self, namespace: str, name: str) -> None:
         old = self._policies[namespace].pop(name)
-        self._selections[namespace].remove(name, old.made.spec.podSelector)
+        self._selections.remove(namespace, name)
         if not self._policies[namespace]:
-            del self._policies[namespace], self._selections[namespace]
+            del self._policies[namespace]
         for found in self._pods.get(namespace, {}).values():
             if name in found.policies:
                 found.policies.remove(name)

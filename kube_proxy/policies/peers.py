@@ -4,47 +4,16 @@ Policies with the same peer share its set. A changed pod changes one element in 
 """
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from typing import Generic, TypeVar
 
 import msgspec
 
 from kube_proxy.policies.views import Peer, PodAddress
 from kube_proxy.rules.base import Network
 from kube_proxy.rules.draft import Draft
+from kubeclient.selections import Selections
 from kubeclient.views import LabelSelector
-
-T = TypeVar("T", bound=Hashable)
-
-
-class Selections(Generic[T]):
-    """Selectors, each with its value. Those that require a label are only compared with pods that have it."""
-
-    def __init__(self) -> None:
-        self._by_label: dict[tuple[str, str] | None, dict[T, LabelSelector]] = {}
-
-    def __len__(self) -> int:
-        return len(self._by_label)
-
-    def add(self, one: T, selector: LabelSelector) -> None:
-        self._by_label.setdefault(_label(selector), {})[one] = selector
-
-    def remove(self, one: T, selector: LabelSelector) -> None:
-        """`selector` is the one that it was added with."""
-        label = _label(selector)
-        del self._by_label[label][one]
-        if not self._by_label[label]:
-            del self._by_label[label]
-
-    def matching(self, labels: dict[str, str]) -> list[T]:
-        near = (known for label in (None, *labels.items()) for known in self._by_label.get(label, {}).items())
-        return [one for one, selector in near if selector.matches(labels)]
-
-
-def _label(selector: LabelSelector) -> tuple[str, str] | None:
-    return next(iter(selector.matchLabels.items()), None)
-
 
 Labels = dict[str, str]
 
@@ -81,7 +50,7 @@ class PeerSets:
         #: The groups that select namespaces.
         self._wide: dict[str, PeerPods] = {}
         #: All groups whose scope has a namespace, by its name.
-        self._around: defaultdict[str, Selections[PeerPods]] = defaultdict(Selections)
+        self._around = Selections[PeerPods]()
         self._ports: dict[tuple[str, str], NamedPort] = {}
         #: All pods with a label, by namespace, key and value of the label, and the pod's name.
         self._labelled: defaultdict[tuple[str, str, str], dict[str, PodAddress]] = defaultdict(dict)
@@ -122,7 +91,7 @@ class PeerSets:
         del self._groups[key]
         self._wide.pop(found.name, None)
         for namespace in found.scope:
-            self._part(namespace, found)
+            self._around.remove(namespace, found)
         self._draft.drop_set(found.name)
 
     def named_port(self, name: str, protocol: str) -> str:
@@ -147,7 +116,7 @@ class PeerSets:
 
     def _widen(self, group: PeerPods, namespace: str) -> None:
         group.scope.add(namespace)
-        self._around[namespace].add(group, group.pods)
+        self._around.put(namespace, group, group.pods.matchLabels.items(), group.pods.matches)
         for pod in self._candidates(namespace, group.pods):
             if group.pods.matches(pod.metadata.labels):
                 for address in pod.addresses:
@@ -155,14 +124,8 @@ class PeerSets:
 
     def _candidates(self, namespace: str, selector: LabelSelector) -> Iterable[PodAddress]:
         """All pods that it may select: thousands of policies must not compare all pods with each."""
-        label = _label(selector)
-        found = self._pods.get(namespace) if label is None else self._labelled.get((namespace, *label))
-        return found.values() if found is not None else ()
-
-    def _part(self, namespace: str, group: PeerPods) -> None:
-        self._around[namespace].remove(group, group.pods)
-        if not self._around[namespace]:
-            del self._around[namespace]
+        labelled = (self._labelled.get((namespace, *label), {}) for label in selector.matchLabels.items())
+        return min((self._pods.get(namespace, {}), *labelled), key=len).values()
 
     def label(self, namespace: str, labels: Labels | None) -> None:
         """The namespace has these labels now, or None: it is gone."""
@@ -176,7 +139,7 @@ class PeerSets:
                 self._widen(group, namespace)
             elif not selects and namespace in group.scope:
                 group.scope.remove(namespace)
-                self._part(namespace, group)
+                self._around.remove(namespace, group)
                 for pod in self._candidates(namespace, group.pods):
                     for address in pod.addresses:
                         self._draft.drop(group.name, address)
@@ -210,8 +173,7 @@ class PeerSets:
                 self._draft.drop(self._ports[key].name, element)
 
     def _groups_of(self, pod: PodAddress) -> list[PeerPods]:
-        around = self._around.get(pod.metadata.namespace)
-        return around.matching(pod.metadata.labels) if around is not None else []
+        return self._around.matching(pod.metadata.namespace, pod.metadata.labels)
 
 
 def _offers(pod: PodAddress) -> Iterator[tuple[tuple[str, str], str]]:

@@ -136,7 +136,7 @@ class PolicyService:
         self._writer.is_there = False
         draft = table.prepare(self._network)
         self._pods = current = Pods(draft, self._network)
-        namespaces.add_handler(self._on_namespace)
+        namespaces.add_key_handler(lambda name: self._on_namespace(name, namespaces.get(name)))
         announced = list(self._announced.items())
         pods.add_index("address", lambda pod: pod.addresses)
         pods.add_handler(partial(self._on_pod, pods))
@@ -189,11 +189,9 @@ class PolicyService:
             self._pods.isolation.remove_policy(old.metadata.namespace, old.metadata.name)
         self._changed.set()
 
-    def _on_namespace(self, old: Namespace | None, new: Namespace | None) -> None:
-        found = new or old
-        assert found is not None
+    def _on_namespace(self, name: str, found: Namespace | None) -> None:
         assert self._pods is not None
-        self._pods.peers.label(found.metadata.name, new.metadata.labels if new is not None else None)
+        self._pods.peers.label(name, found.metadata.labels if found is not None else None)
         self._changed.set()
 
     def _on_pod(self, pods: Informer[PodAddress], old: PodAddress | None, new: PodAddress | None) -> None:

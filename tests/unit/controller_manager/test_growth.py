@@ -12,13 +12,13 @@ from controller_manager.endpointslice.endpoints import EndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
 from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.endpointslice.slices import MANAGED_BY, MANAGER, SERVICE_NAME
-from controller_manager.horizontalpodautoscaler.controller import Selectors
 from controller_manager.load_balancer.controller import ALL
 from controller_manager.node.ipam import NodeIpamController
 from controller_manager.replicaset.controller import ReplicaSetController
 from controller_manager.statefulset.controller import StatefulSetController
 from controller_manager.volumes.claims import PersistentVolumeBinder
 from kubeclient.agreements.volumes import CLAIMS, VOLUMES
+from kubeclient.selections import Selections
 from tests.steps import lines_run
 from tests.unit.controller_manager.caches import NOW, Caches, owner, patches, pod
 from tests.unit.controller_manager.test_load_balancer import SERVICES, Balanced
@@ -64,12 +64,12 @@ def test_the_work_for_one_application_is_the_same_beside_hundreds(kind: type) ->
 
 
 def test_autoscalers_find_their_rivals_without_a_look_at_all_others() -> None:
-    known, labels = Selectors(), {"all": "web", "app": "a7", "tier": "web"}
-    for number in range(200):
-        known.put(f"x/{number}", parse_labels(f"all=web,app=a{number},tier=web"))
-    for key, text in (("x/any", "app"), ("x/some", "app in (a7,b)"), ("y/7", "app=a7"), ("x/gone", "app=a7")):
-        known.put(key, parse_labels(text))
-    known.put("x/gone", parse_labels("app=other"))
+    known, labels = Selections[str](), {"all": "web", "app": "a7", "tier": "web"}
+    texts = [(f"x/{number}", f"all=web,app=a{number},tier=web") for number in range(200)]
+    texts += [("x/any", "app"), ("x/some", "app in (a7,b)"), ("y/7", "app=a7"), ("x/gone", "app=a7")]
+    for key, text in (*texts, ("x/gone", "app=other")):
+        demanded = [tuple(part.split("=")) for part in text.split(",") if "=" in part]
+        known.put(key[0], key, demanded, parse_labels(text).matches)
     assert sorted(known.matching("x", labels)) == ["x/7", "x/any", "x/some"]
     assert lines_run(lambda: known.matching("x", labels)) < 200
 

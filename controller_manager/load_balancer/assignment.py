@@ -17,7 +17,7 @@ from kubeclient.agreements.load_balancers import Pool
 #: What all Services together may have on the nodes: each port is an annotation of every Node, and these are limited to
 #: 256 kB (`host_ports.MAX_ANSWER`).
 MAX_PORTS = 1500
-#: A complaint names so many ports that are in use, and the number of the others.
+#: A message names so many ports or addresses, and the number of the others.
 MAX_NAMED = 10
 
 
@@ -27,7 +27,7 @@ class AddressRequest:
 
     key: str
     ports: tuple[Port, ...]
-    present: tuple[str, ...] = ()  # the addresses in its status
+    present: frozenset[str] = frozenset()  # the addresses in its status
     home: str = ""  # the node that answers for its address of the pool
     requested: str = ""  # spec.loadBalancerIP
     families: tuple[str, ...] = ("IPv4",)
@@ -101,14 +101,13 @@ def on_nodes(wish: AddressRequest, hosts: Sequence[Host], claims: Claims) -> Add
         refusals += [f"port {port} of node {host.name} is used by {who}" for port, who in users]
         if not users and all(host.notes.get(port, QUESTION) != QUESTION for port in wish.ports):
             granted.append(host.address)
-    for address in granted:
-        for port in wish.ports:
-            claims.given[address, port] = wish.key
-    refusals = list(dict.fromkeys(refusals))  # a node may have two addresses
-    if (more := len(refusals) - MAX_NAMED) > 0:
-        refusals = [*refusals[:MAX_NAMED], f"and {more} more"]
-    lack = "" if able else _lack(wish)
-    return AddressAssignment(tuple(sorted(granted)), complaint="; ".join(refusals), waits_for=lack)
+    claims.given |= {(address, port): wish.key for address in granted for port in wish.ports}
+    complaint = "; ".join(shortened(list(dict.fromkeys(refusals))))  # a node may have two addresses
+    return AddressAssignment(tuple(sorted(granted)), complaint=complaint, waits_for="" if able else _lack(wish))
+
+
+def shortened(parts: Sequence[str]) -> Sequence[str]:
+    return [*parts[:MAX_NAMED], f"and {more} more"] if (more := len(parts) - MAX_NAMED) > 0 else parts
 
 
 def _lack(wish: AddressRequest) -> str:
@@ -135,7 +134,9 @@ def from_pool(
     verdicts: dict[str, AddressAssignment] = {}
     # All Services share one pass through the pool: an address that one has passed over stays in use.
     rest = {family: pool.of_family(family) for family in pool.sizes}
-    naming = set[str]().union(*named.values())
+    naming = {key for address, keys in named.items() if address for key in keys}
+    nodes = {host.name: host.is_ready for host in hosts}
+    ready = [name for name, is_ready in nodes.items() if is_ready]
     for wish in asked:
         owner_of = partial(_owner, wish=wish, owners=owners, named=named)
         families = [family for family in wish.families if family in pool.sizes]
@@ -149,7 +150,7 @@ def from_pool(
         elif not complaint and wish.requested and pool.find(wish.requested) not in addresses:
             complaint = f"spec.loadBalancerIP: {wish.requested} has another family than the Service or the pool"
         owners |= dict.fromkeys(addresses, f"Service {wish.key}")
-        home = _home(wish, addresses[0], hosts) if addresses else ""
+        home = _home(wish, addresses[0], nodes, ready) if addresses else ""
         verdicts[wish.key] = AddressAssignment(addresses, home, complaint, "" if home or complaint else _lack(wish))
     return verdicts
 
@@ -171,21 +172,22 @@ def _choose(
         owner = owner_of(requested)
         return ("", f"spec.loadBalancerIP: {wish.requested} belongs to {owner}") if owner else (requested, "")
     free = [one for one in wish.present if (":" in one) == (family == "IPv6") and pool.find(one) and not owner_of(one)]
-    found = free[0] if free else next((address for address in untried if not owner_of(address)), "")
+    found = min(free) if free else next((address for address in untried if not owner_of(address)), "")
     return found, "" if found else f"all {pool.sizes[family]} addresses of the cluster's pool are in use"
 
 
-def _home(wish: AddressRequest, address: str, hosts: Sequence[Host]) -> str:
+def _home(wish: AddressRequest, address: str, nodes: Mapping[str, bool], ready: Sequence[str]) -> str:
     """The node that answers for the address: the present one if it still can, otherwise one chosen by a hash, so that
-    the nodes share the work.
+    the nodes share the work. `nodes` says of each whether it is among the `ready` ones.
 
     If no node is ready, the present one may still answer.
     """
-    able = {host.name: host.is_ready for host in hosts if wish.local_nodes is None or host.name in wish.local_nodes}
-    ready = [name for name, is_ready in able.items() if is_ready]
-    if wish.home in (ready or able):
+    if wish.local_nodes is not None:
+        nodes = {name: nodes[name] for name in wish.local_nodes if name in nodes}
+        ready = sorted(name for name, is_ready in nodes.items() if is_ready)
+    if wish.home in nodes and (nodes[wish.home] or not ready):
         return wish.home
-    return max(ready, key=lambda name: hashlib.sha256(f"{name} {address}".encode()).digest(), default="")
+    return ready[int.from_bytes(hashlib.sha256(address.encode()).digest()) % len(ready)] if ready else ""
 
 
 def questions(wishes: Sequence[AddressRequest], host: Host, claims: Claims) -> dict[Port, str | None]:
@@ -200,5 +202,4 @@ def questions(wishes: Sequence[AddressRequest], host: Host, claims: Claims) -> d
         for port in wish.ports
         if (host.address, port) in claims.given or not claims.outside(host.address, port, wish.key)
     }
-    new: dict[Port, str | None] = {port: QUESTION for port in sorted(wanted - host.notes.keys())}
-    return new | {port: None for port in sorted(host.notes.keys() - wanted)}
+    return {port: QUESTION if port in wanted else None for port in sorted(wanted ^ host.notes.keys())}

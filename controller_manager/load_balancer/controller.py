@@ -55,7 +55,7 @@ class LoadBalancerController(Controller):
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def of_service(one: Service) -> list[str]:
             # Services keep the ports they have, so changes of other Services only matter if one waits for a port.
-            may_block = (one.spec.externalIPs or _outside(one)) and self._services.indexed("waiting", ALL)
+            may_block = _outside(one) and self._services.indexed("waiting", ALL)
             return [ALL] if _is_ours(one) or _is_former(one) or may_block else []
 
         def of_node(node: Node) -> list[str]:
@@ -159,7 +159,7 @@ class LoadBalancerController(Controller):
         reference = reference_to("v1", "Service", meta)
         events: list[Action] = []
         if verdict.addresses and not is_settled:
-            text = f"Ensured load balancer: {', '.join(verdict.addresses)}"
+            text = f"Ensured load balancer: {', '.join(assignment.shortened(verdict.addresses))}"
             events.append(Event(reference, "Normal", ENSURED, text))
         if current.reason == WAITING and not verdict.addresses and conditions != status.conditions:
             events.append(Event(reference, "Normal", WAITING, f"Ensuring load balancer: {text}"))
@@ -200,8 +200,8 @@ def _outside(service: Service) -> list[str]:
     return [*ports, *(str(ip_address(one)) for one in service.spec.externalIPs)]
 
 
-def _present(service: Service) -> tuple[str, ...]:
-    return tuple(one.ip for one in service.status.loadBalancer.ingress)
+def _present(service: Service) -> frozenset[str]:
+    return frozenset(one.ip for one in service.status.loadBalancer.ingress)
 
 
 def _local_nodes(slices: Iterable[EndpointSlice]) -> set[str]:

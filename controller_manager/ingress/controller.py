@@ -24,6 +24,7 @@ from kubeclient.informer import Informers
 from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, merge_status
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
+from kubeclient.views import BalancerAddress
 
 #: The only key: Ingresses compete for hosts and paths.
 ALL = "ingresses"
@@ -34,6 +35,8 @@ SHARED = "skiff.dev/shares-ports"
 #: The Service in front of the nodes' proxies.
 PROXIES = f"{NAMESPACE}/{SERVICE}"
 SECRETS, SERVICES = (f"/api/v1/namespaces/{NAMESPACE}/{kind}" for kind in ("secrets", "services"))
+#: A Gateway's status has room for so many. With those of all nodes, each node's change would rewrite all Ingresses.
+MAX_ADDRESSES = 16
 
 
 class IngressController(Controller):
@@ -83,8 +86,8 @@ class IngressController(Controller):
         self._pairs.forget_others()
         front = self._services.get(PROXIES)
         mistakes = self._warn_of_missing_classes(served)
-        shown = front.status.loadBalancer.ingress if front is not None else []
-        addresses = [msgspec.structs.replace(one, ipMode=None) for one in shown]
+        given = addresses_of(front) if front is not None else {}
+        addresses = [msgspec.structs.replace(given[one], ipMode=None) for one in few(list(given))]
         reason = complaint(front) if front is not None else ""
         no_address = [("AddressNotAvailable", reason)] if reason else []
         others = any(one.metadata.annotations.get(SHARED) == "true" for one in self._secrets.indexed("published", ALL))
@@ -172,6 +175,16 @@ def secret_name(key: str) -> str:
 
 def _status(ingress: Ingress, addresses: list[Obj] | None) -> Patch:
     return merge_status(ingress.metadata.path(INGRESSES), {"loadBalancer": {"ingress": addresses or None}})
+
+
+def addresses_of(front: Service) -> dict[str, BalancerAddress]:
+    return {one.ip or one.hostname: one for one in front.status.loadBalancer.ingress}
+
+
+def few(addresses: list[str]) -> list[str]:
+    """Those for a status. They come from both ends of a long list, so that it keeps both IP families."""
+    ordered, half = sorted(addresses, key=lambda one: ":" in one), MAX_ADDRESSES // 2
+    return ordered[:half] + ordered[-half:] if len(addresses) > MAX_ADDRESSES else addresses
 
 
 def front_spec(ports: Sequence[Obj], policy: str = "Local") -> Obj:

@@ -12,6 +12,7 @@ import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from functools import cache, partial
 from itertools import accumulate
 from urllib.parse import unquote
 
@@ -111,6 +112,8 @@ _ADVICE = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can have; d
 Complaint = tuple[str, str]
 #: By host.
 Rules = dict[str, list[RouteRule]]
+#: Finds the application for a host and path, among the rules of all Ingresses.
+Lookup = Callable[[str, str], RouteBackend]
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +144,7 @@ def route(
     served: Rules = {}
     for host, rules in (pair for one in routings for pair in one.rules.items()):
         served.setdefault(host, []).extend(rules)
-    _each(routings, lambda one: one.complete(served))
+    _each(routings, partial(Routing.complete, served=cache(partial(_open_backend, served))))
     certified: dict[str, tuple[str, str]] = {}
     _each(routings, lambda one: one.make_document(certified))
     return {one.key: one for one in routings}
@@ -252,12 +255,12 @@ class Routing:
         self.complaints.append((NO_BACKEND, text))
         return ABSENT
 
-    def complete(self, served: Rules) -> None:
-        """Finds the other applications that annotations name. `served` has the rules of all Ingresses."""
+    def complete(self, served: Lookup) -> None:
+        """Finds the other applications that annotations name."""
         for host, every in self.rules.items():
             every[:] = [self._complete(host, one, served) for one in every]
 
-    def _complete(self, host: str, rule: RouteRule, served: Rules) -> RouteRule:
+    def _complete(self, host: str, rule: RouteRule, served: Lookup) -> RouteRule:
         filters = rule.filters or routes.RouteFilters()
         if self._wishes.errors and self._wishes.pages and rule.shares:
             pages = self._backend(self.namespace, ServiceBackend(self._wishes.pages))
@@ -274,23 +277,13 @@ class Routing:
             filters = replace(filters, admission=admission)
         return replace(rule, filters=filters) if filters != routes.RouteFilters() else rule
 
-    def _asked(self, auth: routes.AuthRequest, host: str, served: Rules) -> RouteBackend:
+    def _asked(self, auth: routes.AuthRequest, host: str, served: Lookup) -> RouteBackend:
         """`host`: that of the rule that asks. Who asks is never the one that is asked, or it would let everybody in."""
         name, _, port = auth.host.partition(":")
         labels = name.split(".")
         if len(labels) > 2 and labels[2] == "svc":
             return self._backend(labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
-        name, path = host if name.startswith("$") else name, auth.path.partition("?")[0]
-        for at in (name, f"*.{name.partition('.')[2]}", ""):
-            # Those with headers are for a canary's own requests.
-            for rule in sorted((one for one in served.get(at, ()) if not one.headers), key=lambda one: one.rank):
-                filters = rule.filters or routes.RouteFilters()
-                if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
-                    is_open = filters.admission is None and filters.path is None
-                    return rule.shares[0].backend if is_open and rule.shares else ABSENT
-                if rule.kind == "start" and path.lower().startswith(_VARIOUS.sub("", rule.path.lower())):
-                    return ABSENT  # maybe this one is meant, and what serves the host's other paths lets everybody in
-        return ABSENT
+        return served(host if name.startswith("$") else name, auth.path.partition("?")[0])
 
     def make_document(self, certified: dict[str, tuple[str, str]]) -> None:
         sites = tuple(
@@ -337,13 +330,25 @@ class Routing:
             certificate = routes.SiteCertificate(pem, tuple(ours))
             # `len(pem)` is compared first, since it is cheap: Ingresses may name a large Secret thousands of times.
             if len(pem) > room or (needed := routes.size(certificate) + len(",")) > room:
-                self.complaints.append(
-                    (TOO_LARGE, f'the certificates up to that in secret "{tls.secretName}" {_ADVICE}')
-                )
+                text = f'the certificates up to that in secret "{tls.secretName}" {_ADVICE}'
+                self.complaints.append((TOO_LARGE, text))
                 room = 0
                 continue
             room -= needed
             yield certificate
+
+
+def _open_backend(served: Rules, name: str, path: str) -> RouteBackend:
+    for at in (name, f"*.{name.partition('.')[2]}", ""):
+        # Those with headers are for a canary's own requests.
+        for rule in sorted((one for one in served.get(at, ()) if not one.headers), key=lambda one: one.rank):
+            filters = rule.filters or routes.RouteFilters()
+            if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
+                is_open = filters.admission is None and filters.path is None
+                return rule.shares[0].backend if is_open and rule.shares else ABSENT
+            if rule.kind == "start" and path.lower().startswith(_VARIOUS.sub("", rule.path.lower())):
+                return ABSENT  # maybe this one is meant, and what serves the host's other paths lets everybody in
+    return ABSENT
 
 
 def _document(sites: tuple[routes.Site, ...], certificates: tuple[routes.SiteCertificate, ...] = ()) -> RoutesDocument:

@@ -20,3 +20,13 @@ def lines_run(work: Callable[[], object]) -> int:
     finally:
         sys.settrace(before)
     return count
+
+
+class Counted(str):
+    """A text whose comparisons count as lines: otherwise a search in a long list is only one."""
+
+    __slots__ = ()
+    __hash__ = str.__hash__
+
+    def __eq__(self, other: object) -> bool:
+        return super().__eq__(other)

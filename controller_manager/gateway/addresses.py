@@ -18,7 +18,7 @@ from apimachinery import Obj
 from controller_manager.endpointslice.slices import MANAGED_BY, SERVICE_NAME
 from controller_manager.gateway.decision import GatewayState
 from controller_manager.gateway.references import Problem
-from controller_manager.ingress.controller import front_spec
+from controller_manager.ingress.controller import addresses_of, front_spec
 from controller_manager.load_balancer.controller import complaint
 from controller_manager.views import Endpoint, EndpointSlice, Service
 from kubeclient.agreements import routes
@@ -108,12 +108,12 @@ def assigned(
 ) -> tuple[list[str], Problem | None]:
     """The Gateway's addresses, and why it lacks some."""
     services = [present[one.name] for one in mine if one.name in present]
-    found = [[one.ip or one.hostname for one in service.status.loadBalancer.ingress] for service in services]
+    found = [addresses_of(service) for service in services]
     asked = [one["value"] for one in state.gateway.spec.addresses if one.get("value")]
     if all(one.address for one in mine):
         addresses = [address for one in found for address in one]
     else:  # all of them lead to the same nodes
-        addresses = [address for address in (found or [[]])[0] if all(address in one for one in found)]
+        addresses = [address for address in (found or [{}])[0] if all(address in one for one in found)]
         addresses = [address for address in addresses if not asked or address in asked]
     if any(0 in one.ports.values() for one in mine):
         return addresses, ("NoResources", f"all {len(OTHER_PORTS)} ports that nodes have for Gateways are in use")

@@ -197,7 +197,7 @@ class GatewayController(Controller):
                 notes = {SOURCE: name, SHARED: str(any(one.name == SERVICE for one in fronts[name])).lower()}
                 meta = {"name": name_of(name), "namespace": NAMESPACE, "annotations": notes}
                 made.append((SECRETS, {"metadata": meta, "type": TYPE, "data": pack(routes)}))
-                told = statuses.gateway(state, found, lack, decision.accepted_sets(state), now)
+                told = statuses.gateway(state, found, lack, now)
                 apart.append([_status(f"{ROOT}/gateways", state.gateway, told)])
         for front in wanted.values():
             is_used = bool(front.udp) or any(front.ports.values())
@@ -241,9 +241,9 @@ class GatewayController(Controller):
 
     def _tell(self, decision: Decision, references: References, now: float) -> Iterable[Batches]:
         """The statuses of all others."""
-        for key, (one, parent, is_allowed) in decision.sets.items():
+        for key, (one, parent) in decision.sets.items():
             with self._troubles.of(f"status of listenersets {key}"):
-                yield [_status(f"{ROOT}/listenersets", one, statuses.listener_set(one, parent, is_allowed, now))]
+                yield [_status(f"{ROOT}/listenersets", one, statuses.listener_set(one, parent, now))]
         for plural, kind in ROUTES.items():
             for route in self._all(plural):
                 with self._troubles.of(f"status of {plural} {route.metadata.key}"):

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from component_base.troubles import Troubles
 from controller_manager.gateway.kinds import GROUP, FromNamespaces, Gateway, ObjectRef, ParentRef, Route
-from controller_manager.gateway.listeners import Labels, ListenerState, intersect, judge, selects, share
+from controller_manager.gateway.listeners import Labels, ListenerState, Place, intersect, judge, selects, share
 from controller_manager.gateway.references import Origin, Problem, References, Unresolved
 from controller_manager.gateway.rules import Translator
 from kubeclient.agreements.routes import ProxyListener, RoutesDocument, Site
@@ -33,10 +33,14 @@ class GatewayState:
     #: Why it is not served at all.
     refused: Problem | None = None
     unresolved: Problem | None = None
-    listeners: list[ListenerState] = field(default_factory=list)
+    own: list[ListenerState] = field(default_factory=list)
+    #: The listeners of the ListenerSets that it allows, by their keys.
+    sets: dict[str, list[ListenerState]] = field(default_factory=dict)
+    taken: dict[Place, ListenerState] = field(default_factory=dict)
 
-    def of(self, owner: Gateway) -> list[ListenerState]:
-        return [one for one in self.listeners if one.owner is owner]
+    @property
+    def listeners(self) -> list[ListenerState]:
+        return [one for some in (self.own, *self.sets.values()) for one in some]
 
     @property
     def served(self) -> list[ListenerState]:
@@ -47,14 +51,10 @@ class GatewayState:
 class Decision:
     #: All by `namespace/name`.
     gateways: dict[str, GatewayState] = field(default_factory=dict)
-    #: The Gateway of each ListenerSet, and whether it allows the set.
-    sets: dict[str, tuple[Gateway, GatewayState, bool]] = field(default_factory=dict)
+    #: The Gateway of each ListenerSet.
+    sets: dict[str, tuple[Gateway, GatewayState]] = field(default_factory=dict)
     #: By kind, too.
     routes: dict[tuple[str, str], list[ParentState]] = field(default_factory=dict)
-
-    def accepted_sets(self, state: GatewayState) -> int:
-        mine = (one for one, parent, is_allowed in self.sets.values() if parent is state and is_allowed)
-        return sum(any(listener.is_usable for listener in state.of(one)) for one in mine)
 
 
 def decide(
@@ -70,22 +70,20 @@ def decide(
     """`gateways` are those of our classes, the oldest first; `routes` are by their kind. If `is_shared`, all Gateways
     have the same addresses.
     """
-    decision, allowed = Decision(), dict[str, list[Gateway]]()
+    decision = Decision()
     for gateway in gateways:
         with troubles.of(f"Gateway {gateway.metadata.key}"):
-            decision.gateways[gateway.metadata.key] = _state(gateway, references)
-    for one in sets:
+            state = decision.gateways[gateway.metadata.key] = _state(gateway, references)
+            state.own = judge(gateway, gateway, state.taken, references)
+    for one in sorted(sets, key=lambda one: (one.metadata.creationTimestamp or "", one.metadata.key)):
         ref = one.spec.parentRef
         parent = decision.gateways.get(_key(ref, one.metadata.namespace)) if ref is not None else None
         if parent is not None and ref is not None and (ref.group, ref.kind) == (GROUP, "Gateway"):
             wanted = parent.gateway.spec.allowedListeners.get("namespaces", FromNamespaces("None"))
-            is_allowed = selects(wanted, parent.gateway, one.metadata.namespace, labels)
-            decision.sets[one.metadata.key] = one, parent, is_allowed
-            if is_allowed:
-                allowed.setdefault(parent.gateway.metadata.key, []).append(one)
-    for key, state in decision.gateways.items():
-        with troubles.of(f"Gateway {key}"):
-            state.listeners = judge(state.gateway, allowed.get(key, ()), references)
+            with troubles.of(f"ListenerSet {one.metadata.key}"):
+                if selects(wanted, parent.gateway, one.metadata.namespace, labels):
+                    parent.sets[one.metadata.key] = judge(one, parent.gateway, parent.taken, references)
+                decision.sets[one.metadata.key] = one, parent
     if is_shared:
         share(state.listeners for state in decision.gateways.values())
     for kind, found in routes.items():
@@ -120,10 +118,10 @@ def _parents(decision: Decision, route: Route, kind: str, labels: Labels) -> Ite
         key = _key(ref, route.metadata.namespace)
         if (ref.group, ref.kind) == (GROUP, "Gateway") and key in decision.gateways:
             state = decision.gateways[key]
-            yield attach(route, kind, ref, state.of(state.gateway), labels, state.translator)
+            yield attach(route, kind, ref, state.own, labels, state.translator)
         elif (ref.group, ref.kind) == (GROUP, "ListenerSet") and key in decision.sets:
-            owner, state, _ = decision.sets[key]
-            yield attach(route, kind, ref, state.of(owner), labels, state.translator)
+            _, state = decision.sets[key]
+            yield attach(route, kind, ref, state.sets.get(key, ()), labels, state.translator)
 
 
 def attach(

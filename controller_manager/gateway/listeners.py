@@ -22,6 +22,8 @@ _BY_NAME = {"HTTPS", "TLS"}
 _CLASHES = {"HostnameConflict": "for the same host", "ProtocolConflict": "with a protocol that excludes this one"}
 #: The labels of a namespace.
 Labels = Callable[[str], dict[str, str]]
+#: A port, whether it is one of UDP, and a host there; None for any of its listeners, whose protocols all agree.
+Place = tuple[int, bool, str | None]
 
 
 @dataclass(slots=True)
@@ -61,24 +63,25 @@ def selects(wanted: FromNamespaces, owner: Gateway, namespace: str, labels: Labe
     return wanted.where == "All" or (wanted.where == "Same" and namespace == owner.metadata.namespace)
 
 
-def judge(gateway: Gateway, sets: Iterable[Gateway], references: References) -> list[ListenerState]:
-    """`sets` are those that the Gateway allows."""
-    ordered = sorted(sets, key=lambda one: (one.metadata.creationTimestamp or "", one.metadata.key))
-    served: list[ListenerState] = []
-    found = []
-    for owner in (gateway, *ordered):
-        new = [ListenerState(owner, spec) for spec in owner.spec.listeners]
-        for one in new:
-            _check(one, gateway, references)
-        for others in (served, new):
-            able = [one for one in new if one.refused is None]
-            clashes = [(one, reason) for one in able if (reason := _conflict(one, others))]
-            for one, reason in clashes:
-                one.refused = reason, f"port {one.spec.port} is used by another listener {_CLASHES[reason]}"
-                one.is_conflicted = True
-        served += [one for one in new if one.refused is None]
-        found += new
-    return found
+def judge(
+    owner: Gateway, gateway: Gateway, taken: dict[Place, ListenerState], references: References
+) -> list[ListenerState]:
+    """The listeners of the Gateway itself, or of one of its sets. `taken` has those that came before, and grows."""
+    new = [ListenerState(owner, spec) for spec in owner.spec.listeners]
+    for one in new:
+        _check(one, gateway, references)
+    for others in ([taken[place] for one in new for place in _places(one.spec) if place in taken], new):
+        able = [one for one in new if one.refused is None]
+        clashes = [(one, reason) for one in able if (reason := _conflict(one, others))]
+        for one, reason in clashes:
+            one.refused = reason, f"port {one.spec.port} is used by another listener {_CLASHES[reason]}"
+            one.is_conflicted = True
+    taken |= {place: one for one in new if one.refused is None for place in _places(one.spec)}
+    return new
+
+
+def _places(spec: Listener) -> list[Place]:
+    return [(spec.port, spec.protocol == "UDP", host) for host in (None, spec.hostname.lower())]
 
 
 def share(gateways: Iterable[Sequence[ListenerState]]) -> None:

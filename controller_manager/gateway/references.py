@@ -61,19 +61,22 @@ class References:
     #: The Gateways whose routes lead to a Service.
     reached: dict[str, set[str]] = field(default_factory=dict)
 
+    @cached_property
+    def _granted(self) -> set[tuple[str, ...]]:
+        """Which kind and namespace may refer to which namespace, group, kind and name; "" is for all names."""
+        return {
+            (one["kind"], one["namespace"], grant.metadata.namespace, to["group"], to["kind"], to.get("name") or "")
+            for grant in self.grants
+            for one in grant.spec.get("from", ())
+            if one["group"] == GROUP
+            for to in grant.spec.get("to", ())
+        }
+
     def _at(self, ref: ObjectRef, origin: Origin) -> str:
         """The key of the object. Raises Unresolved if another namespace does not allow the reference."""
         namespace = ref.namespace or origin.namespace
-        if namespace != origin.namespace and not any(
-            one["group"] == GROUP and one["kind"] == origin.kind and one["namespace"] == origin.namespace
-            for grant in self.grants
-            if grant.metadata.namespace == namespace
-            and any(
-                (to.get("group", ""), to["kind"]) == (ref.group, ref.kind) and to.get("name") in (None, "", ref.name)
-                for to in grant.spec.get("to", ())
-            )
-            for one in grant.spec.get("from", ())
-        ):
+        wanted = ((origin.kind, origin.namespace, namespace, ref.group, ref.kind, name) for name in ("", ref.name))
+        if namespace != origin.namespace and self._granted.isdisjoint(wanted):
             text = f"no ReferenceGrant in namespace {namespace} allows {ref.kind} {ref.name} for {origin.kind}s"
             raise Unresolved("RefNotPermitted", f"{text} of namespace {origin.namespace}")
         return f"{namespace}/{ref.name}"
@@ -161,8 +164,7 @@ class References:
 
     @cached_property
     def _policy_of(self) -> dict[tuple[str, str], PolicyState]:
-        valid = [state for state in self.judged if state.accepted is None or state.accepted[0] != "Conflicted"]
-        return {target: state for state in reversed(valid) for target in _targets(state.policy)}  # the oldest stays
+        return {target: one for one in reversed(self.judged) for target in _targets(one.policy)}  # the oldest stays
 
     def ancestors(self, policy: Other) -> list[str]:
         """The Gateways that lead to its targets."""

@@ -44,8 +44,10 @@ class Translator:
             for place, match in enumerate(rule.matches or ({},)):
                 one = _matching(match, made)
                 specific = (not one.method, -len(one.headers), -len(one.query))
-                rank = (_RANKS[one.kind], -len(one.path)), specific, age, (number, place)
-                found.append((rank, one))
+                by_path = _RANKS[one.kind], -len(one.path)
+                if kind == "GRPCRoute" and one.path and not match["method"].get("service"):
+                    by_path = _RANKS["prefix"], -1  # a method alone comes after all that name a service
+                found.append(((by_path, specific, age, (number, place)), one))
         return found, problems[0] if problems else None
 
     def _rule(self, rule: Rule, origin: Origin, problems: list[Problem]) -> routes.RouteRule:
@@ -144,8 +146,8 @@ def _grpc_path(kind: str, wanted: Obj) -> tuple[str, str]:
     service, method = wanted.get("service", ""), wanted.get("method", "")
     if kind == "Exact" and service:
         return ("Exact" if method else "PathPrefix"), f"/{service}/{method}"
-    quote = re.escape if kind == "Exact" else str
-    return "RegularExpression", f"/{quote(service) or '[^/]+'}/{quote(method) or '[^/]+'}"
+    quote = re.escape if kind == "Exact" else "(?:{})".format
+    return "RegularExpression", "".join(f"/{quote(part) if part else '[^/]+'}" for part in (service, method))
 
 
 def _values(wanted: Iterable[tuple[str, Obj]]) -> tuple[routes.ValueMatch, ...]:

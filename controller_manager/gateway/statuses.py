@@ -6,11 +6,13 @@ from pathlib import Path
 import msgspec
 
 from apimachinery import Obj
+from apimachinery.names import ip_address as is_no_ip
 from controller_manager.conditions import set_condition
 from controller_manager.gateway.decision import GatewayState, ParentState
 from controller_manager.gateway.kinds import GROUP, Gateway, Other, Route
 from controller_manager.gateway.listeners import ListenerState, client_validation
 from controller_manager.gateway.references import PolicyState, Problem
+from controller_manager.ingress.controller import few
 from controller_manager.views import Condition, condition
 from kubeclient.agreements.routes import GATEWAY_CONTROLLER
 
@@ -66,9 +68,9 @@ def _acceptance(states: Sequence[ListenerState], refused: Problem | None) -> Con
     return said("Accepted", refused)
 
 
-def gateway(state: GatewayState, addresses: Sequence[str], lack: Problem | None, sets: int, now: float) -> Obj:
-    """`lack`: why it has no address, or not the one that it asks for; `sets`: how many ListenerSets it has."""
-    one, own = state.gateway, state.of(state.gateway)
+def gateway(state: GatewayState, addresses: list[str], lack: Problem | None, now: float) -> Obj:
+    """`lack`: why it has no address, or not the one that it asks for."""
+    one, own = state.gateway, state.own
     accepted = _acceptance(own, state.refused)
     if accepted.status == "False":
         lack = ("Invalid", accepted.message)
@@ -78,16 +80,16 @@ def gateway(state: GatewayState, addresses: Sequence[str], lack: Problem | None,
         text = "clients get in with certificates that nobody has checked"
         new.append(Condition("InsecureFrontendValidationMode", "True", "ConfigurationChanged", text))
     return {
-        "addresses": [{"type": "IPAddress", "value": address} for address in addresses],
+        "addresses": [{"type": "Hostname" if is_no_ip(at) else "IPAddress", "value": at} for at in few(addresses)],
         "conditions": conditions(one.status, one.metadata.generation, now, *new),
         "listeners": listeners(own, one.status, one.metadata.generation, now),
-        "attachedListenerSets": sets,
+        "attachedListenerSets": sum(any(each.is_usable for each in some) for some in state.sets.values()),
     }
 
 
-def listener_set(one: Gateway, parent: GatewayState, is_allowed: bool, now: float) -> Obj:
-    states, refused = parent.of(one), None
-    if not is_allowed:
+def listener_set(one: Gateway, parent: GatewayState, now: float) -> Obj:
+    states, refused = parent.sets.get(one.metadata.key, ()), None
+    if one.metadata.key not in parent.sets:
         refused = "NotAllowed", f"spec.allowedListeners of Gateway {parent.gateway.metadata.name} does not allow it"
     elif parent.refused is not None:
         refused = "ParentNotAccepted", f"Gateway {parent.gateway.metadata.name} is not accepted"
@@ -109,7 +111,8 @@ def _entries(
         before: Obj = next((each for each in ours if each[about] == ref), {})
         told = conditions(before, one.metadata.generation, now, *states)
         found.append({about: ref, "controllerName": GATEWAY_CONTROLLER, "conditions": told})
-    return found
+    # Another controller may put its parts last, too: a write only for the order would be answered by the next one.
+    return list(present) if len(found) == len(present) and all(each in present for each in found) else found
 
 
 def route(one: Route, parents: Iterable[ParentState], now: float) -> list[Obj]:
@@ -121,8 +124,8 @@ def route(one: Route, parents: Iterable[ParentState], now: float) -> list[Obj]:
 
 
 def policy(state: PolicyState, gateways: Iterable[str], now: float) -> list[Obj]:
-    """`gateways` are those that lead to its target; at most 16 have a place."""
+    """`gateways` are those that lead to its target; 16 have a place, with those of other controllers."""
     told = [said("Accepted", state.accepted), said("ResolvedRefs", state.resolved)]
-    names = (key.partition("/") for key in list(gateways)[:16])
+    names = (key.partition("/") for key in gateways)
     refs = ({"group": GROUP, "kind": "Gateway", "namespace": place, "name": name} for place, _, name in names)
-    return _entries(state.policy, "ancestors", "ancestorRef", ((ref, told) for ref in refs), now)
+    return _entries(state.policy, "ancestors", "ancestorRef", ((ref, told) for ref in refs), now)[:16]

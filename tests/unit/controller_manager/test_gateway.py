@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import re
 from collections.abc import Iterable
 from typing import Any
 
@@ -19,7 +20,7 @@ from controller_manager.gateway.controller import DEFINITIONS, LOOK_SECONDS, MAD
 from controller_manager.gateway.decision import Decision, ParentState, decide, document
 from controller_manager.gateway.kinds import ROOT, Gateway, Other, Route
 from controller_manager.gateway.listeners import intersect
-from controller_manager.gateway.references import References
+from controller_manager.gateway.references import PolicyState, References
 from controller_manager.ingress.certificates import Pairs
 from controller_manager.ingress.controller import SERVICES
 from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Secret, Service
@@ -227,7 +228,50 @@ def test_methods_of_grpc_are_paths() -> None:
     methods = [{"service": "a.B", "method": "C"}, {"service": "a.B"}, {"method": "C"}]
     site.route("rpc", to("web", *({"method": one} for one in methods)), kind="GRPCRoute")
     found = [(one.kind, one.path, one.shares[0].backend.protocol) for one in site.rules()]
-    assert found == [("exact", "/a.B/C", "h2c"), ("regex", "/[^/]+/C", "h2c"), ("prefix", "/a.B", "h2c")]
+    assert found == [("exact", "/a.B/C", "h2c"), ("prefix", "/a.B", "h2c"), ("regex", "/[^/]+/C", "h2c")]
+
+
+def test_alternatives_for_a_method_of_grpc_all_belong_to_its_service() -> None:
+    site, method = Site(), {"type": "RegularExpression", "service": "a|b", "method": "Get|Put"}
+    site.route("rpc", to("web", {"method": method}), kind="GRPCRoute")
+    found = [one for one in ("/a/Put", "/b/Get", "/c/Put", "/a") if re.fullmatch(site.rules()[0].path, one)]
+    assert found == ["/a/Put", "/b/Get"]
+
+
+def test_a_status_has_only_addresses_that_its_definition_allows() -> None:
+    many = ["lb.example", "100::1", *(f"192.0.2.{number}" for number in range(20))]
+    told = statuses.gateway(Site().decide().gateways["x/front"], many, None, NOW)["addresses"]
+    assert len(told) == 16
+    assert told[0] == {"type": "Hostname", "value": "lb.example"}
+    assert told[-1] == {"type": "IPAddress", "value": "100::1"}
+
+
+def test_the_order_that_another_controller_gave_a_status_stays() -> None:
+    site = Site()
+    site.route("web")
+    route, parents = msgspec.convert(site.routes["HTTPRoute"][0], Route), [site.parent("web")]
+    both = [*statuses.route(route, parents, NOW), {"controllerName": "example.com/other"}]
+    assert statuses.route(msgspec.structs.replace(route, status={"parents": both}), parents, NOW) == both
+
+
+def test_the_ancestors_of_other_controllers_count_for_the_limit() -> None:
+    body = {"metadata": meta("p"), "spec": {}, "status": {"ancestors": [{"controllerName": "example.com/other"}]}}
+    state = PolicyState(msgspec.convert(body, Other), None)
+    assert len(statuses.policy(state, [f"x/{number}" for number in range(20)], NOW)) == 16
+
+
+def test_listener_sets_get_their_routes_and_statuses_the_oldest_first() -> None:
+    site, parent = Site(allowedListeners={"namespaces": {"from": "Same"}}), {"name": "front", "namespace": "x"}
+    for age, (name, protocol) in enumerate((("new", "TCP"), ("old", "HTTP"), ("y/far", "TCP"))):
+        listener = {"name": "a", "port": 81, "protocol": protocol, "hostname": "a.example" * (protocol == "HTTP")}
+        site.sets.append({"metadata": meta(name, age), "spec": {"parentRef": parent, "listeners": [listener]}})
+    site.route("web", parentRefs=[{"kind": "ListenerSet", "name": "old"}])
+    decision = site.decide()
+    told = {key: statuses.listener_set(*pair, NOW) for key, pair in decision.sets.items()}
+    reasons = {key: one["conditions"][0]["reason"] for key, one in told.items()}
+    assert reasons == {"x/old": "Accepted", "x/new": "ListenersNotValid", "y/far": "NotAllowed"}
+    assert told["x/old"]["listeners"][0]["attachedRoutes"] == 1
+    assert statuses.gateway(decision.gateways["x/front"], [], None, NOW)["attachedListenerSets"] == 1
 
 
 def conditions(states: Iterable[Any], name: str) -> dict[str, tuple[str, str]]:
@@ -258,7 +302,7 @@ def test_a_listener_needs_a_certificate(refs: list[Any], expected: tuple[str, st
     site = Site({**TLS, "tls": {"certificateRefs": refs}}, HTTP)
     state = site.decide().gateways["x/front"]
     assert conditions(state.listeners, "tls")["ResolvedRefs"] == expected
-    told = statuses.gateway(state, ["192.0.2.1"], None, 0, NOW)
+    told = statuses.gateway(state, ["192.0.2.1"], None, NOW)
     reasons = {one["type"]: one["reason"] for one in told["conditions"]}
     assert reasons["Accepted"] == ("Accepted" if expected[0] == "True" else "ListenersNotValid")
     assert reasons["Programmed"] == "Programmed"

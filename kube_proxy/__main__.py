@@ -86,9 +86,8 @@ async def clean_up(values: Values) -> int:
         fail(PROGRAM, str(error))
     if values["configure-pod-routes"]:
         tables = RouteTable(), RouteTable(v6=True)
-        for routes in tables:
+        for v6, routes in zip((False, True), tables, strict=True):
             await asyncio.to_thread(routes.reconcile, {})
-        for v6 in (False, True):
             await asyncio.to_thread(HeldAddresses(v6).reconcile, ())
         if troubles := tables[0].troubles | tables[1].troubles:
             fail(PROGRAM, "; ".join(sorted(troubles)))

@@ -57,12 +57,12 @@ class ServiceWatch:
     def __init__(self, informers: Informers, on_change: Callable[[], None]) -> None:
         self._services = informers.of("/api/v1/services", views.Service)
         self._slices = informers.of("/apis/discovery.k8s.io/v1/endpointslices", views.EndpointSlice)
-        self._slices.add_index(_OWNER, _owner)
+        self._slices.add_index(_OWNER, views.service_of)
         self._services.add_index(_EXTERNAL, lambda one: [""] if one.spec.externalIPs else [])
         self._on_change = on_change
         self._changed: set[str] = set()
         self._services.add_key_handler(self.note)
-        self._slices.add_key_handler(self.note, _owner)
+        self._slices.add_key_handler(self.note, views.service_of)
         self._slices.add_handler(self._on_slice)
         #: When the first change was made that the rules do not have yet, by Service.
         self.changed_at: dict[str, str] = {}
@@ -85,10 +85,6 @@ class ServiceWatch:
         changed, self._changed = self._changed, set()
         found = [(name, self._services.get(name), self._slices.indexed(_OWNER, name)) for name in changed]
         return sorted(found, key=lambda one: (one[1] is not None, one[0]))
-
-
-def _owner(one: views.EndpointSlice) -> list[str]:
-    return [one.service] if one.service else []
 
 
 class ProxyService:

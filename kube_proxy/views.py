@@ -67,6 +67,10 @@ class EndpointSlice(views.EndpointSlice, frozen=True):
     endpoints: tuple[SliceEndpoint, ...] | None = None
 
 
+def service_of(one: EndpointSlice) -> list[str]:
+    return [one.service] if one.service else []
+
+
 class NodeSpec(views.NodeSpec, frozen=True):
     taints: list[Taint] = []
 

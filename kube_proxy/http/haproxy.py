@@ -245,9 +245,10 @@ def arrange(before: Slots, targets: Sequence[str], grows: bool = True) -> Slots:
     While new files are read, the present worker cannot get more places (`grows`): there, new ones take any place if
     there are not enough empty ones.
     """
-    new = [target for target in targets if target not in before]
+    placed, wanted = set(before), set(targets)
+    new = [target for target in targets if target not in placed]
     if not grows and len(new) > before.count(""):
-        before = tuple(target if target in targets else "" for target in before)
+        before = tuple(target if target in wanted else "" for target in before)
     size = max(MIN_SLOTS, len(before))
     while grows and size < len(new) + len(before) - before.count(""):
         size *= 2
@@ -255,7 +256,7 @@ def arrange(before: Slots, targets: Sequence[str], grows: bool = True) -> Slots:
     last = max((number for number, target in enumerate(slots) if target), default=-1)
     empty = (number % size for number in range(last + 1, last + 1 + size) if not slots[number % size])
     places = dict(zip(empty, new, strict=False))
-    return tuple(places.get(number, target if target in targets else "") for number, target in enumerate(slots))
+    return tuple(places.get(number, target if target in wanted else "") for number, target in enumerate(slots))
 
 
 def commands(before: Files, after: Files, names: Iterable[str] | None = None, sure: bool = True) -> list[str] | None:

@@ -12,7 +12,7 @@ import pwd
 import re
 import signal
 import subprocess
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
 
 from component_base.pki import write_file, write_private
@@ -65,10 +65,10 @@ class HaproxyProcess:
         for name, text in texts.items():
             write_private(self.folder / name, text.encode())
 
-    def forget(self, kept: Sequence[str]) -> None:
+    def forget(self, kept: Set[str]) -> None:
         """Deletes files that are no longer used; they may be private keys."""
         for path in self.folder.iterdir() if self.folder.exists() else ():
-            if path.is_file() and path.name not in (*kept, LOG) and path != self._pid_file:
+            if path.is_file() and path.name not in kept and path.name not in (LOG, HTTP_PROXY_PID):
                 path.unlink(missing_ok=True)
 
     async def check(self) -> None:

@@ -25,7 +25,7 @@ from kube_proxy.http.haproxy import CONFIG, DEFAULT, Files, HaproxySetup
 from kube_proxy.http.process import FilesRefused, HaproxyProcess, PortsTaken, ProxyError, worker_identity
 from kube_proxy.http.tls import CheckedTls
 from kube_proxy.rules.service_map import endpoints_by_port, usable
-from kube_proxy.views import EndpointSlice
+from kube_proxy.views import EndpointSlice, service_of
 from kubeclient.agreements.routes import NAMESPACE, TYPE, RouteBackend, RoutesDocument, unpack
 from kubeclient.informer import Informer, Informers, Source
 from kubeclient.views import Meta
@@ -69,13 +69,12 @@ class HttpProxy:
         self._backends: dict[str, list[str]] = {}
         #: The names of backends whose endpoints have changed.
         self._moved: set[str] = set()
-        self._slices.add_index("service", lambda one: [one.service] if one.service else [])
-        self._slices.add_handler(self._on_slice)
+        self._slices.add_index("service", service_of)
+        self._slices.add_key_handler(self._on_endpoints, service_of)
         self._secrets.add_handler(self._on_secret)
 
-    def _on_slice(self, old: EndpointSlice | None, new: EndpointSlice | None) -> None:
-        names = [name for one in (old, new) if one is not None for name in self._backends.get(one.service, ())]
-        if names:
+    def _on_endpoints(self, service: str) -> None:
+        if names := self._backends.get(service):
             self._moved.update(names)
             self._dirty.set()
 
@@ -138,7 +137,7 @@ class HttpProxy:
             self._applied, self._backends = None, {}
             await self._process.stop()
             await self._checked_tls.serve(())
-            await asyncio.to_thread(self._process.forget, ())
+            await asyncio.to_thread(self._process.forget, set())
             return
         try:
             await self._take(documents)
@@ -201,7 +200,7 @@ class HttpProxy:
         await self._process.tell(told or [])
         self._applied = wanted
         if texts:
-            await asyncio.to_thread(self._process.forget, (*texts, DEFAULT))
+            await asyncio.to_thread(self._process.forget, {*texts, DEFAULT})
 
     async def _begin(self, wanted: Files) -> Files:
         """Lets HAProxy read its files. That can take seconds, and the present worker hears of endpoints meanwhile."""

@@ -10,7 +10,7 @@ import struct
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, field
 
-from kube_proxy.dumps import nested, number, text, value, verdict
+from kube_proxy.dumps import FAMILIES, nested, number, text, value, verdict
 from kube_proxy.netlink import sets
 from kube_proxy.netlink.sets import KINDS, PORT, PROTOCOLS, AnonymousSet, SetField, UnknownWordsError
 from kube_proxy.spans import Span, joined, span
@@ -22,7 +22,6 @@ _NETWORK, _TRANSPORT = 1, 2
 #: Where the header of IPv4 and IPv6 has the two addresses.
 _ADDRESSES = {("ip", "s"): 12, ("ip", "d"): 16, ("ip6", "s"): 8, ("ip6", "d"): 24}
 _PORT_OFFSET = 2
-_FAMILIES = {"ip": 2, "ip6": 10}
 _L4PROTO = 16
 _EQUAL, _OTHER = 0, 1
 _LOCAL = 2  # RTN_LOCAL
@@ -140,7 +139,7 @@ def _translate(rule: NftRule, found: re.Match[str]) -> None:
     address, _, port = found[1].rpartition(":")
     for register, data in ((_FIRST, sets.address(address.strip("[]"))), (_SECOND, sets.port(port))):
         rule.add("immediate", number(1, register), value(2, data))
-    family = _FAMILIES["ip6" if rule.v6 else "ip"]
+    family = FAMILIES["ip6" if rule.v6 else "ip"]
     rule.add("nat", number(1, 1), number(2, family), number(3, _FIRST), number(5, _SECOND))
 
 
@@ -153,7 +152,7 @@ def _translate_by_map(rule: NftRule, found: re.Match[str]) -> None:
     rule.load(_TRANSPORT, _PORT_OFFSET, PORT.size, port)
     _number(rule, port + 1, hashed, modulus or hash_modulus)
     rule.add("lookup", text(1, where), number(2, _FIRST), number(3, _FIRST))
-    rule.add("nat", number(1, 1), number(2, _FAMILIES[family]), number(3, _FIRST), number(5, _PART + parts))
+    rule.add("nat", number(1, 1), number(2, FAMILIES[family]), number(3, _FIRST), number(5, _PART + parts))
 
 
 def _remember(rule: NftRule, found: re.Match[str]) -> None:

@@ -5,6 +5,7 @@ So an update costs what the change costs, however large the table is.
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from kube_proxy.rules.ruleset import Ruleset
 
@@ -58,6 +59,12 @@ def element_change(name: str, declaration: str, old: Mapping[str, str], new: Map
     return ElementChange(name, declaration, removed, added)
 
 
+def _sides(before: Mapping[str, Any], current: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """What the kernel has under the names of `before`, and what it is to have."""
+    old = {name: content for name, content in before.items() if content is not None}
+    return old, {name: current[name] for name in before if name in current}
+
+
 class Draft:
     def __init__(self) -> None:
         self._rules = Ruleset()
@@ -108,23 +115,12 @@ class Draft:
 
     def changes(self) -> TableChange:
         """What has changed since `sent`."""
-        rules = self.rules
-        chains = {name: rules.chains[name] for name in self._chains if name in rules.chains}
-        chains = {name: chain for name, chain in chains.items() if chain != self._chains[name]}
-        elements = []
+        rules, old, new = self.rules, Ruleset(), Ruleset()
+        old.chains, new.chains = _sides(self._chains, rules.chains)
+        old.sets, new.sets = _sides({**{name: rules.sets[name] for name in self._elements}, **self._sets}, rules.sets)
         for name, before in self._elements.items():
-            current = rules.elements[name]
-            old = {key: content for key, content in before.items() if content is not None}
-            new = {key: current[key] for key in before if key in current}
-            elements.append(element_change(name, rules.sets[name], old, new))
-        return TableChange(
-            {name: rules.sets[name] for name, was in self._sets.items() if was is None and name in rules.sets},
-            chains,
-            tuple(name for name in chains if self._chains[name] is not None),
-            tuple(one for one in elements if one.removed or one.added),
-            tuple(name for name, was in self._chains.items() if was is not None and name not in rules.chains),
-            tuple(name for name, was in self._sets.items() if was is not None and name not in rules.sets),
-        )
+            old.elements[name], new.elements[name] = _sides(before, rules.elements[name])
+        return difference(old, new)
 
     def sent(self) -> None:
         """The kernel has the present state."""

@@ -66,11 +66,10 @@ def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, .
     for endpoint in endpoints:
         if endpoint.may_be_local:
             rules.add(base.HAIRPIN, f"{endpoint.ip} . {endpoint.ip}")
-    addresses = (*service.external_ips, *service.load_balancer_ips)
-    if addresses:
+    if addresses := outside_maps(service):
         chain = add_shared(rules, base.OUTSIDE + protocol, service, len(endpoints), network)
-        for address in addresses:
-            rules.add(map_of(address, service), address_key(address, service), f"goto {chain}")
+        for address, where in addresses.items():
+            rules.add(where, address_key(address, service), f"goto {chain}")
             spread(rules, base.OUTSIDE + protocol, f"{address} . {port}", endpoints)
     if service.node_port:
         chain = add_shared(rules, base.NODE_PORT + protocol, service, len(endpoints), network)
@@ -108,13 +107,11 @@ def mark_outsiders(network: Network) -> tuple[str, ...]:
 
 
 def add_external(rules: Ruleset, service: ServicePort, is_served: bool, is_served_here: bool, network: Network) -> None:
-    addresses = (*service.external_ips, *service.load_balancer_ips)
     entry = chain_name("external", service.key) if is_served else base.CHAIN_REJECT
     if is_served:
         rules.chains[entry] = external_rules(service, is_served_here, network)
-    for address in addresses:
-        where = map_of(address, service) if is_served else base.NO_ENDPOINT_IPS
-        rules.add(where, address_key(address, service), f"goto {entry}")
+    for address, where in outside_maps(service).items():
+        rules.add(where if is_served else base.NO_ENDPOINT_IPS, address_key(address, service), f"goto {entry}")
     if service.node_port:
         where = base.SERVICE_NODE_PORTS if is_served else base.NO_ENDPOINT_NODE_PORTS
         rules.add(where, port_key(service), f"goto {entry}")
@@ -180,8 +177,10 @@ def affinity_set(service: ServicePort, endpoint: Endpoint) -> str:
     return endpoint_chain(service, endpoint, "affinity", f"/{service.affinity_seconds}s")
 
 
-def map_of(address: str, service: ServicePort) -> str:
-    return base.SERVICE_IPS if address in service.load_balancer_ips else base.EXTERNAL_IPS
+def outside_maps(service: ServicePort) -> dict[str, str]:
+    """The map for each address but the cluster IP."""
+    chosen = dict.fromkeys(service.external_ips, base.EXTERNAL_IPS)
+    return chosen | dict.fromkeys(service.load_balancer_ips, base.SERVICE_IPS)
 
 
 def address_key(address: str, service: ServicePort) -> str:

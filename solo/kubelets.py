@@ -9,14 +9,13 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs
 
-from apimachinery import timestamps
-from apimachinery.errors import StatusError, bad_request
 from component_base.clock import Clock
 from component_base.tasks import first_of
 from cri_shim.streaming.channels import CommandChannels, WantedChannels
 from cri_shim.streaming.server import StreamingServer, Ticket
-from kubelet.server.logs import LineFilter, LogOptions
+from kubelet.server.logs import KubeletError, LineFilter, log_options
 from kubelet.server.streams import join
+from serving import health
 from serving.host import HttpsServer
 from solo import fates
 from solo.players import Players
@@ -54,25 +53,24 @@ class Kubelets:
                     self._find(namespace, name, "")
                     await self._join(scope, "portforward", f"{namespace}/{name}", query)
                 case _:
-                    raise StatusError(501, "", "played nodes only answer logs, exec, attach and port-forward")
-        except StatusError as error:
-            await _start(send, error.code)
-            await send({"type": "http.response.body", "body": str(error).encode()})
+                    raise KubeletError(501, "played nodes only answer logs, exec, attach and port-forward")
+        except KubeletError as error:
+            await health.answer(send, error.code, error.text)
 
     def _find(self, namespace: str, name: str, container: str) -> fates.Pod:
         pod = self._players.pod(namespace, name)
         if pod is None:
-            raise StatusError(404, "NotFound", f'pod "{name}_{namespace}" does not exist')
+            raise KubeletError(404, f'pod "{name}_{namespace}" does not exist')
         if pod.status.phase in ("", "Pending"):
-            raise bad_request(f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating')
+            raise KubeletError(400, f'container "{container}" in pod "{name}" is waiting to start: ContainerCreating')
         return pod
 
     # Logs
 
     async def _send_log(self, pod: fates.Pod, query: Mapping[str, list[str]], send: Any) -> None:
         if "previous" in query and not self._players.has_restarted(pod):
-            raise bad_request(f'previous terminated container in pod "{pod.metadata.name}" not found')
-        await _start(send, 200)
+            raise KubeletError(400, f'previous terminated container in pod "{pod.metadata.name}" not found')
+        await send({"type": "http.response.start", "status": 200, "headers": [(b"content-type", b"text/plain")]})
         await send({"type": "http.response.body", "body": self._log(pod, query), "more_body": True})
         if "follow" in query:
             await self._players.ended(pod)
@@ -81,16 +79,10 @@ class Kubelets:
     def _log(self, pod: fates.Pod, query: Mapping[str, list[str]]) -> bytes:
         """All lines have the time at which the pod has started."""
         lines = self._players.script(pod).logs.splitlines()
-        if "tailLines" in query:
-            lines = lines[max(0, len(lines) - int(query["tailLines"][0])) :]
-        since = None
-        if "sinceSeconds" in query:
-            since = self._clock.now() - int(query["sinceSeconds"][0])
-        elif "sinceTime" in query:
-            since = timestamps.parse(query["sinceTime"][0])
-        limit = int(query["limitBytes"][0]) if "limitBytes" in query else None
-        stream = query.get("stream", ["All"])[0]
-        chosen = LineFilter(LogOptions(since=since, timestamps="timestamps" in query, limit=limit, stream=stream))
+        options = log_options({name: values[0] for name, values in query.items()}, self._clock.now())
+        if options.tail is not None:
+            lines = lines[max(0, len(lines) - options.tail) :]
+        chosen = LineFilter(options)
         return b"".join(chosen.convert(f"{pod.status.startTime} stdout F {line}".encode()) for line in lines)
 
     # Commands
@@ -98,7 +90,7 @@ class Kubelets:
     async def _join(self, scope: Any, kind: str, pod: str, query: Mapping[str, list[str]]) -> None:
         upgrade = scope.get("extensions", {}).get("skiff.upgrade")
         if upgrade is None:
-            raise bad_request("Upgrade request required")
+            raise KubeletError(400, "Upgrade request required")
         is_terminal = "tty" in query
         wanted = WantedChannels("input" in query, "output" in query, "error" in query and not is_terminal, is_terminal)
         ports = [int(port) for text in query.get("port", ()) for port in text.split(",")]
@@ -131,7 +123,3 @@ class Kubelets:
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         pod = self._players.pod(*sandbox_id.split("/"))
         return await asyncio.open_connection(ADDRESS, await self._ports.of(pod, port))
-
-
-async def _start(send: Any, code: int) -> None:
-    await send({"type": "http.response.start", "status": code, "headers": [(b"content-type", b"text/plain")]})

@@ -9,7 +9,6 @@ import msgspec
 from fastapi import FastAPI, Request, Response
 from fastapi.responses import JSONResponse, StreamingResponse
 
-from apimachinery import timestamps
 from apimachinery.schema import yaml_body
 from component_base import indicators, metrics
 from component_base.durations import format_duration
@@ -20,7 +19,7 @@ from kubelet.cri.client import RuntimeFailure
 from kubelet.observed import ContainerSeen, State
 from kubelet.server.cadvisor import cadvisor_metrics, pod_links
 from kubelet.server.gauges import gauges
-from kubelet.server.logs import Heard, LogOptions, has_log, read_log
+from kubelet.server.logs import Heard, KubeletError, LogOptions, has_log, log_options, read_log
 from kubelet.server.stats import Stats, resource_metrics
 from kubelet.server.streams import join
 from kubelet.server.summary import summary, volume_stats
@@ -29,14 +28,6 @@ from kubelet.sync.worker import PodWorker
 from serving.log_files import add_log_files
 from serving.plain_app import NOT_FOUND, plain_app, refusal
 from skiff_pb.cri import runtime_pb2 as cri
-
-
-class KubeletError(Exception):
-    """An error answer with the text for the client."""
-
-    def __init__(self, code: int, text: str) -> None:
-        super().__init__(text)
-        self.code, self.text = code, text
 
 
 def api(agent: Agent, stats: Stats, started: float) -> FastAPI:
@@ -213,34 +204,6 @@ def _log_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
                 heard.note(seen.id, position)
 
         return StreamingResponse(read_log(path, options, agent.clock, runs, reached), media_type="text/plain")
-
-
-def log_options(asked: Mapping[str, str], now: float) -> LogOptions:
-    """Raises Refused, with 422 for numbers that are too small, as the apiserver's validation does."""
-
-    def read(name: str, kind: Callable[[str], float]) -> float | None:
-        text = asked.get(name)
-        try:
-            return kind(text) if text else None
-        except ValueError as error:
-            raise KubeletError(400, f'{{"message": "unable to decode query: {name}: {error}"}}') from None
-
-    def number(name: str, least: int) -> int | None:
-        value = read(name, int)
-        if value is not None and value < least:
-            raise KubeletError(422, f"{name}: must be greater than or equal to {least}")
-        return None if value is None else int(value)
-
-    seconds = number("sinceSeconds", 1)
-    since = now - seconds if seconds is not None else read("sinceTime", timestamps.parse)
-    return LogOptions(
-        follow=asked.get("follow") in ("true", "1"),
-        tail=number("tailLines", 0),
-        since=since,
-        timestamps=asked.get("timestamps") in ("true", "1"),
-        limit=number("limitBytes", 1),
-        stream=asked.get("stream") or "All",
-    )
 
 
 def log_source(worker: PodWorker, container: str, previous: bool) -> ContainerSeen:

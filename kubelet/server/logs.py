@@ -2,7 +2,7 @@
 
 import asyncio
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO
@@ -28,6 +28,42 @@ class LogOptions:
     timestamps: bool = False
     limit: int | None = None
     stream: str = "All"
+
+
+class KubeletError(Exception):
+    """An error answer with the text for the client."""
+
+    def __init__(self, code: int, text: str) -> None:
+        super().__init__(text)
+        self.code, self.text = code, text
+
+
+def log_options(asked: Mapping[str, str], now: float) -> LogOptions:
+    """Raises KubeletError, with 422 for numbers that are too small, as the apiserver's validation does."""
+
+    def read(name: str, kind: Callable[[str], float]) -> float | None:
+        text = asked.get(name)
+        try:
+            return kind(text) if text else None
+        except ValueError as error:
+            raise KubeletError(400, f'{{"message": "unable to decode query: {name}: {error}"}}') from None
+
+    def number(name: str, least: int) -> int | None:
+        value = read(name, int)
+        if value is not None and value < least:
+            raise KubeletError(422, f"{name}: must be greater than or equal to {least}")
+        return None if value is None else int(value)
+
+    seconds = number("sinceSeconds", 1)
+    since = now - seconds if seconds is not None else read("sinceTime", timestamps.parse)
+    return LogOptions(
+        follow=asked.get("follow") in ("true", "1"),
+        tail=number("tailLines", 0),
+        since=since,
+        timestamps=asked.get("timestamps") in ("true", "1"),
+        limit=number("limitBytes", 1),
+        stream=asked.get("stream") or "All",
+    )
 
 
 def tail_offset(file: BinaryIO, lines: int) -> int:

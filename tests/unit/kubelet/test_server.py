@@ -10,9 +10,8 @@ import pytest
 
 from apimachinery.user import User
 from component_base.clock import SystemClock
-from kubelet.server.app import KubeletError, log_options
 from kubelet.server.front import VERBS, Guard, subresources
-from kubelet.server.logs import LineFilter, LogOptions, read_log, tail_offset
+from kubelet.server.logs import KubeletError, LineFilter, LogOptions, log_options, read_log, tail_offset
 from kubelet.server.stats import Sample, Usage, resource_metrics
 from kubelet.server.streams import join
 from kubelet.server.summary import summary

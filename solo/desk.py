@@ -18,7 +18,7 @@ from kubeclient.rest import RestClient
 from solo import fates
 from solo.clock import ClusterClock
 from solo.door import READS, WRITES, Door, Trouble
-from solo.players import Players
+from solo.players import BEAT_SECONDS, Players
 from solo.wires import cluster_loop
 
 OWNER = "skiff-testing"
@@ -72,7 +72,8 @@ class Desk(Objects):
             step = min(seconds - passed, longest, max(self._clock.next_appointment(), SHORTEST_STEP_SECONDS))
             passed += step
             self._clock.shift(step)
-            await self._players.beat()  # first, otherwise the nodes would count as silent
+            if step > BEAT_SECONDS / 2 or not step < passed < seconds:  # short steps in between have regular beats
+                await self._players.beat()  # first, otherwise the nodes would count as silent
             await loop.rest()
             self._clock.ring()
             await loop.rest()

@@ -54,6 +54,7 @@ class Players:
         self._pods: Informer[fates.Pod] = Informer(client, PODS, fates.Pod, clock)
         self._pods.add_handler(self._on_pod)
         self._pods.add_index("address", lambda pod: (pod.status.podIP,))
+        self._pods.add_index("node", lambda pod: (pod.spec.nodeName,))
         self._nodes: Informer[Node] = Informer(client, "/api/v1/nodes", Node, clock)
         self._nodes.add_handler(self._on_node)
         #: By uid of the pod, also below.
@@ -113,8 +114,8 @@ class Players:
             # The node controller has given up the node and called its pods unready: the node says how they are.
             status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
             await self._write(self._client.patch, f"/api/v1/nodes/{name}/status", status, once=True)
-            for life in self._lives.values():
-                if life.pod.spec.nodeName == name:
+            for pod in self._pods.indexed("node", name):
+                if life := self._lives.get(pod.metadata.uid):
                     life.since.pop("Ready", None)
                     self._play(life)
 

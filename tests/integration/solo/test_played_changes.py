@@ -186,3 +186,16 @@ def test_pods_go_on_when_a_webhook_that_was_down_is_gone(cluster: Cluster) -> No
     cluster.delete("validatingwebhookconfiguration/down")
     cluster.advance(seconds=20)
     assert (phase(cluster, "pod/new"), cluster.get("pod/old")) == ("Running", None)
+
+
+def test_nodes_stay_ready_without_a_write_in_each_step_of_time(cluster: Cluster) -> None:
+    def revision() -> int:
+        return max(int(one["metadata"]["resourceVersion"]) for one in cluster.list("leases", namespace=""))
+
+    cluster.nodes(20)
+    cluster.advance(seconds=1)
+    before, nodes = revision(), cluster.list("nodes")
+    cluster.advance(seconds=60)
+    assert revision() - before < 10 * len(nodes)
+    cluster.advance(hours=1)
+    assert cluster.list("nodes") == nodes

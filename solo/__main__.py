@@ -15,10 +15,7 @@ from solo import quick_imports
 
 def main() -> None:
     sys.path += sys.argv[3:]
-    gc.disable()  # Nearly all objects live until the first fork; collections would make the start a tenth longer.
-    keeper = quick_imports.Keeper(quick_imports.place())
-    keeper.begin()
-    leave_out()
+    keeper = hurry()
     import shutil
     import socket
     import tempfile
@@ -38,10 +35,15 @@ def main() -> None:
     shutil.rmtree(sys.argv[2])
 
 
-def leave_out() -> None:
-    """Parts of libraries that nobody uses here: uvicorn's command line, and the configuration of its logs."""
+def hurry() -> quick_imports.Keeper:
+    """Makes the imports that follow quicker. Call `end` of the result after them."""
+    gc.disable()  # Nearly all objects live until the first fork; collections would make the start a tenth longer.
+    keeper = quick_imports.Keeper(quick_imports.place())
+    keeper.begin()
+    # Parts of libraries that nobody uses here: uvicorn's command line, and the configuration of its logs.
     unused = {"uvicorn.main": SimpleNamespace(Server=None, main=None, run=None), "logging.config": SimpleNamespace()}
     sys.modules.update(unused)  # type: ignore[arg-type]
+    return keeper
 
 
 if __name__ == "__main__":

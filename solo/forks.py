@@ -18,14 +18,14 @@ import sys
 import traceback
 from collections.abc import Coroutine
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from apimachinery import schema
 from apimachinery.errors import StatusError
 from apimachinery.schema import definitions
 from apimachinery.schema.nodes import ObjectNode
 from component_base import logs
-from component_base.lazy import lazily
+from component_base.late_httpx import httpx
 from kubeclient.objects import ObjectRefused
 from kubeclient.rest import RestClient
 from solo.clock import ClusterClock
@@ -35,14 +35,6 @@ from solo.kept import Kept
 from solo.players import NODE_NETWORK, POD_NETWORK, Players
 from solo.pod_ports import PodPorts
 from solo.wires import ClusterLoop
-
-if TYPE_CHECKING:
-    import httpx
-
-    from solo import kubelets
-else:
-    httpx = lazily("httpx")
-    kubelets = lazily("solo.kubelets")
 
 #: A test may apply large files.
 LONGEST_LINE = 64 * 1024 * 1024
@@ -138,6 +130,8 @@ async def play(loop: ClusterLoop, client: RestClient, clock: ClusterClock, count
 
     async def kubelet_port(host: str, port: int) -> int:
         if not serving:
+            from solo import kubelets  # few tests need it
+
             serving.append(asyncio.ensure_future(kubelets.Kubelets(players, ports, clock).start(folder)))
         return await asyncio.shield(serving[0])
 

@@ -3,7 +3,6 @@
 It has no port, files or output of the tests, and ends some seconds after the last start.
 """
 
-import gc
 import importlib
 import os
 import signal
@@ -12,8 +11,7 @@ import sys
 from pathlib import Path
 from typing import NoReturn
 
-from solo import quick_imports
-from solo.__main__ import leave_out
+from solo.__main__ import hurry
 from solo.envtest.program import peer
 
 #: The first test needs the processor more than this process does.
@@ -30,10 +28,7 @@ def serve(number: int) -> NoReturn:
     os.closerange(3, number)
     os.closerange(number + 1, 1 << 20)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes clusters that have ended
-    gc.disable()
-    keeper = quick_imports.Keeper(quick_imports.place())
-    keeper.begin()
-    leave_out()
+    keeper = hurry()
     from solo.envtest import process
 
     listener = socket.socket(fileno=number)

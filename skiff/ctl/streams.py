@@ -106,7 +106,7 @@ async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, st
                 sink.write(data)
                 sink.flush()
     except ConnectionClosed as closed:
-        return ended or (1, f"error: the connection ended: {closed}")
+        return ended or (1, f"the connection ended: {closed}")
     return ended or (0, "")
 
 

@@ -74,10 +74,10 @@ def unpack(packed: tempfile.SpooledTemporaryFile[bytes], name: str, destination:
             if member.name == name and member.isfile() and destination.is_dir():
                 destination /= name
             below = PurePosixPath(member.name)
-            if ".." in below.parts or below.is_absolute() or below.parts[:1] != PurePosixPath(name).parts[:1]:
+            if ".." in below.parts or below.is_absolute() or not below.is_relative_to(name):
                 click.echo(f"warning: file {member.name!r} is outside target destination, skipping", err=True)
                 continue
-            target = destination.joinpath(*below.parts[1:])
+            target = destination / below.relative_to(name)
             if member.isdir():
                 target.mkdir(parents=True, exist_ok=True)
             elif member.isfile():

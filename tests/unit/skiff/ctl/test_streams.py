@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import io
 import json
+import tarfile
+import tempfile
 from functools import partial
 from pathlib import Path
 
@@ -15,7 +17,7 @@ from websockets.typing import Subprotocol
 
 from kubeclient.kubeconfig import KubeConfig
 from skiff.ctl import streams
-from skiff.ctl.commands.cp import remote
+from skiff.ctl.commands.cp import remote, unpack
 from skiff.ctl.failures import Failure
 from skiff.ctl.session import Flags, Session
 from skiff.ctl.streams import StreamOptions, talk
@@ -94,6 +96,24 @@ async def test_a_server_that_is_not_there_is_said_in_one_sentence(tmp_path: Path
 )
 def test_places_of_cp(word: str, meant: tuple[str, str, str] | None) -> None:
     assert remote(word) == meant
+
+
+def test_cp_takes_the_working_folder_of_a_container(tmp_path: Path) -> None:
+    with tempfile.SpooledTemporaryFile() as packed:
+        with tarfile.open(fileobj=packed, mode="w") as archive:
+            for name in ("./a/b", "../outside", f"{tmp_path}/outside"):
+                archive.addfile(tarfile.TarInfo(name))
+        packed.seek(0)
+        unpack(packed, ".", tmp_path / "copy")
+    assert [one for one in tmp_path.rglob("*") if one.is_file()] == [tmp_path / "copy/a/b"]
+
+
+async def test_a_broken_connection_is_a_sentence_without_prefix(tmp_path: Path) -> None:
+    async with serve(lambda socket: socket.close(1011), "127.0.0.1", 0, subprotocols=[streams.V5]) as server:
+        session = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path)
+        _, sentence = await talk(session, "/exec", StreamOptions())
+        await session.close()
+    assert sentence.startswith("the connection ended")
 
 
 async def test_a_stream_outlasts_a_reader_that_pauses(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -91,13 +91,15 @@ def documents(text: str, source: str) -> list[Any]:
     from apimachinery.schema import yaml_body
     from apimachinery.schema.json_body import SyntaxProblem
 
-    try:
-        for part in yaml_body.split(text[start:]):
-            start = text.index(part, start)
-            # With the lines before it, so that errors name the line of the file.
-            found.append(yaml_body.parse(("\n" * text.count("\n", 0, start) + part).encode())[0])
-    except SyntaxProblem as error:
-        raise Failure(f"error parsing {source}: {error}") from None
+    for part in yaml_body.split(text[start:]):
+        start = text.index(part, start)
+        try:
+            found.append(yaml_body.parse(part.encode())[0])
+        except SyntaxProblem as error:
+            said = str(error)
+            if line := re.search(r"line (\d+)", said):  # of the document; people need that of the file
+                said = said.replace(line[0], "line " + str(int(line[1]) + text.count("\n", 0, start)), 1)
+            raise Failure(f"error parsing {source}: {said}") from None
     return found
 
 

@@ -1,5 +1,6 @@
 """`skiffctl`: runs the command line and returns an exit code; never prints a traceback."""
 
+import gc
 import os
 import re
 import shutil
@@ -101,6 +102,7 @@ def changes_something() -> bool:
 
 
 def main() -> None:
+    gc.set_threshold(100_000)  # or else collections take half of the time that a long list needs
     accept_lost_readers(changes_something)
     sys.exit(run(sys.argv[1:]))
 

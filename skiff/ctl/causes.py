@@ -17,6 +17,7 @@ from apimachinery.jsonpath import find
 from apimachinery.quantity import ZERO, Quantity
 from kinds.podspec import resources
 from kinds.podspec.node_matching import NodeSelectorTerm, Taint, Toleration, node_matches, tolerates
+from skiff.ctl.owners import controller_of
 
 _TABLE = Path(__file__).with_suffix(".txt").read_text().partition("\n\n")[2]
 _MEANINGS = re.findall(r"^(\S.*)\n((?:  .+\n)+)", _TABLE, re.MULTILINE)
@@ -41,6 +42,8 @@ _NEEDS = (
     ("RoleBinding", "clusterroles", "[?(@.kind=='ClusterRole')].name"),
     ("ClusterRoleBinding", "clusterroles", ".roleRef.name"),
 )
+#: By node and resource.
+Amounts = dict[tuple[str, str], Quantity]
 
 
 def rank(words: str) -> int:
@@ -124,8 +127,7 @@ def unreached(service: Obj, pods: Sequence[Obj]) -> str:
 def about(pod: Obj, container: str = "") -> dict[str, str]:
     """Words for sentences about a pod. Its `owner` is where a user changes it, such as `deployment/web`."""
     metadata, here = pod["metadata"], f"..[?(@.name=='{container}')]"
-    ref = next((one for one in metadata.get("ownerReferences") or () if one.get("controller")), None)
-    kind, name = (ref["kind"].lower(), ref["name"]) if ref else ("pod", metadata["name"])
+    kind, name = (ref["kind"].lower(), ref["name"]) if (ref := controller_of(pod)) else ("pod", metadata["name"])
     suffix = f"-{(metadata.get('labels') or {}).get('pod-template-hash')}"
     return {
         "it": f"pod/{metadata['name']}",
@@ -179,8 +181,16 @@ def nodes_with(image: str, nodes: Sequence[Obj]) -> str:
     return ", ".join(name for name, names in images.items() if any(map(whole.fullmatch, names)))
 
 
-def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], pods: Sequence[Obj]) -> str:
-    """Why no node takes a pod, by all nodes and pods; the scheduler's own words if these do not explain it."""
+def requested(pods: Iterable[Obj]) -> Amounts:
+    found: Amounts = defaultdict(lambda: ZERO)
+    for one in pods:
+        for name, amount in resources.requests(one).items() if one["status"]["phase"] in ("Pending", "Running") else ():
+            found[one["spec"].get("nodeName"), name] += amount
+    return found
+
+
+def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], taken: Amounts) -> str:
+    """Why no node takes a pod, by what others have `requested`; the scheduler's words if this does not explain it."""
     selector = pod["spec"].get("nodeSelector") or {}
     for key, value in selector.items():
         known = [(node["metadata"].get("labels") or {}).get(key, "") for node in nodes]
@@ -194,9 +204,7 @@ def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], pods: Sequence[Obj]) ->
     }
     for name, wanted in resources.requests(pod).items() if fit and "Insufficient" in words else ():
         free = {key: Quantity.parse(one["status"].get("allocatable", {}).get(name, 0)) for key, one in fit.items()}
-        for one in pods:
-            if one["spec"].get("nodeName") in free and one["status"]["phase"] in ("Pending", "Running"):
-                free[one["spec"]["nodeName"]] -= resources.requests(one).get(name, ZERO)
+        free = {key: room - taken.get((key, name), ZERO) for key, room in free.items()}
         best = max(free, key=free.__getitem__)
         if "/" in name and not any(Quantity.parse(one["status"].get("capacity", {}).get(name, 0)) for one in nodes):
             return f"nothing offers {name}"

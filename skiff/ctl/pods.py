@@ -8,7 +8,7 @@ from apimachinery.conditions import is_true
 from apimachinery.selectors import from_label_selector
 from skiff.ctl.failures import Failure
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, listed, parse
+from skiff.ctl.targets import ObjectTarget, listed, of_type, parse
 
 DEFAULT_CONTAINER = "kubectl.kubernetes.io/default-container"
 _LISTS = ("containers", "initContainers", "ephemeralContainers")
@@ -34,8 +34,7 @@ async def pods_of(session: Session, target: ObjectTarget) -> list[dict[str, Any]
     obj = await session.client.get(target.path)
     if obj["kind"] == "CronJob":
         raise Failure("a CronJob has no pods of its own: name one of its jobs")
-    pods = ObjectTarget((await session.catalog()).find("pods"), target.namespace)
-    found = await listed(session, pods, selector_of(obj))
+    found = await listed(session, await of_type(session, "pods", target.namespace), selector_of(obj))
     found.sort(key=lambda pod: ("deletionTimestamp" in pod["metadata"], pod["metadata"]["creationTimestamp"]))
     return sorted(found, key=lambda pod: (pod["status"].get("phase") != "Running", not is_true(pod, "Ready")))
 

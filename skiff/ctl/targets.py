@@ -2,11 +2,12 @@
 
 import json
 from collections.abc import AsyncIterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import click
 import httpx
+import msgspec
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
@@ -30,6 +31,8 @@ class ObjectTarget:
     type: Resource
     namespace: str
     name: str = ""
+    #: The object, if it was found by a list.
+    seen: Obj | None = field(default=None, compare=False)
 
     @property
     def path(self) -> str:
@@ -40,7 +43,7 @@ class ObjectTarget:
 
     def below(self, subresource: str) -> "ObjectTarget":
         """Its subresource, or itself if the word is empty."""
-        return replace(self, name=f"{self.name}/{subresource}") if subresource else self
+        return replace(self, name=f"{self.name}/{subresource}", seen=None) if subresource else self
 
 
 def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: str = "") -> list[ObjectTarget]:
@@ -55,13 +58,13 @@ def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: 
     def target(type_: Resource, name: str = "") -> ObjectTarget:
         return ObjectTarget(type_, namespace if type_.namespaced else "", name)
 
+    if default_type:
+        words = [word if "/" in word else f"{default_type}/{word}" for word in words]
     if any("/" in word for word in words):
         found = []
         for word in words:
             kind, slash, name = word.partition("/")
-            if not slash and default_type:
-                kind, name = default_type, word
-            elif not slash:
+            if not slash:
                 raise Failure(
                     f"there is no need to specify a resource type as a separate argument when passing "
                     f"arguments in resource/name form (e.g. 'skiffctl get resource/<name>' instead of "
@@ -71,8 +74,6 @@ def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: 
                 raise Failure("arguments in resource/name form must have a single resource and name")
             found += [target(catalog.find(one), name) for one in kind.split(",")]
         return found
-    if default_type:
-        return [target(catalog.find(default_type), name) for name in words]
     types = [type_ for word in words[0].split(",") for type_ in catalog.category(word) or [catalog.find(word)]]
     return [target(type_, name) for type_ in types for name in words[1:] or [""]]
 
@@ -81,40 +82,41 @@ async def resolve(session: Session, words: Sequence[str], *, everywhere: bool = 
     return parse(words, await session.catalog(), "" if everywhere else session.namespace)
 
 
-async def listed(
-    session: Session,
-    target: ObjectTarget,
-    selector: str = "",
-    field_selector: str = "",
-    state: dict[str, str] | None = None,
-) -> list[Obj]:
-    """The objects of a target, each with its apiVersion and kind; raises StatusError for a missing one.
-
-    `state` is the query for a past state of a list.
-    """
+async def listed(session: Session, target: ObjectTarget, selector: str = "", field_selector: str = "") -> list[Obj]:
+    """The objects of a target, each with its apiVersion and kind; raises StatusError for a missing one."""
     if target.name:
         return [await session.client.get(target.path)]
-    items: list[Obj] = []
-    params = query(selector, field_selector)
+    every = pages(session, target.path, query(selector, field_selector), {})
+    return [item async for page in every for item in items_of(page, target.type)]
+
+
+async def pages(
+    session: Session, path: str, params: dict[str, str], state: dict[str, str], accept: str = "application/json"
+) -> AsyncIterator[Obj]:
+    """The parts of a list. `state` is the query for a past one; the token of later parts takes its place."""
     while True:
-        answer = await session.client.get(target.path, {**params, **(state or {})})
-        items += items_of(answer, target.type)
-        if not (more := (answer.get("metadata") or {}).get("continue")):
-            return items
-        params, state = {**params, "continue": more}, None
+        yield (page := msgspec.json.decode(await session.client.get_bytes(path, params | state, accept)))
+        if not (more := (page.get("metadata") or {}).get("continue")):
+            return
+        state = {"continue": more}
 
 
 def items_of(listing: Obj, type_: Resource) -> list[Obj]:
     return [{"apiVersion": type_.api_version, "kind": type_.kind, **item} for item in listing.get("items") or ()]
 
 
+async def of_type(session: Session, word: str, place: str = "", name: str = "") -> ObjectTarget:
+    type_ = (await session.catalog()).find(word)
+    return ObjectTarget(type_, place if type_.namespaced else "", name)
+
+
 async def known(
     session: Session, word: str, place: str = "", name: str = "", labels: str = "", fields: str = ""
 ) -> list[Obj] | None:
     """Empty if there are no such objects; None if this user may not read them."""
-    type_ = (await session.catalog()).find(word)
+    target = await of_type(session, word, place, name)
     try:
-        return await listed(session, ObjectTarget(type_, place if type_.namespaced else "", name), labels, fields)
+        return await listed(session, target, labels, fields)
     except StatusError as error:
         return [] if error.code == 404 else None
 
@@ -214,7 +216,7 @@ async def chosen(session: Session, given: Mapping[str, Any], may_be_none: bool =
     if not (any(selectors) or given.get("all_") or given.get("list_")):
         raise Failure("resource(s) were provided, but no name was specified")
     targets = [
-        ObjectTarget(one.type, obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
+        ObjectTarget(one.type, obj["metadata"].get("namespace", ""), obj["metadata"]["name"], obj)
         for one in found
         for obj in await listed(session, one, *selectors)
     ]
@@ -224,12 +226,12 @@ async def chosen(session: Session, given: Mapping[str, Any], may_be_none: bool =
 
 
 async def current(session: Session, given: Mapping[str, Any]) -> AsyncIterator[tuple[ObjectTarget, Obj]]:
-    """The chosen objects, or their --subresource, as they are now; with --local as the files have them."""
+    """The chosen objects, or their --subresource, as the server has them; with --local as the files have them."""
     if not given.get("local"):
         for one in await chosen(session, given, may_be_none=True):
             target = one.below(given.get("subresource", ""))
             with session.failures:  # only of this request: the caller's errors do not come here
-                yield target, await session.client.get(target.path)
+                yield target, target.seen or await session.client.get(target.path)
         return
     if not given["filename"] and not given["kustomize"]:
         raise Failure("--local needs files, by -f or -k")

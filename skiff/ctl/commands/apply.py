@@ -223,7 +223,7 @@ def difference(original: Obj, modified: Obj, current: Obj, target: ObjectTarget)
 async def view_last_applied_command(session: Session, output: str, **given: Any) -> None:
     """Show the last configuration that was applied to objects."""
     for target in await chosen(session, given):
-        report(_last(await session.client.get(target.path)), "", output)
+        report(_last(target.seen or await session.client.get(target.path)), "", output)
 
 
 @command("set-last-applied", "files output dry-run manager", above=apply_command)

@@ -12,7 +12,7 @@ from skiff.ctl.options import command, group
 from skiff.ctl.printing.columns import show
 from skiff.ctl.printing.documents import to_json, without_managed_fields
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, listed
+from skiff.ctl.targets import listed, of_type
 
 _LABEL = "kubernetes.io/cluster-service=true"
 
@@ -41,15 +41,13 @@ _TYPES = ("events", "replicationcontrollers", "services", "daemonsets", "deploym
 @click.option("--namespaces", default="", help="Only these namespaces.")
 async def dump_command(session: Session, everywhere: bool, namespaces: str) -> None:
     """Print everything that helps to debug a cluster."""
-    catalog = await session.catalog()
     places = [one for one in namespaces.split(",") if one] or ["kube-system", session.namespace]
     if everywhere:
-        found = await listed(session, ObjectTarget(catalog.find("namespaces"), ""))
-        places = [one["metadata"]["name"] for one in found]
-    _print(await listed(session, ObjectTarget(catalog.find("nodes"), "")))
+        places = [one["metadata"]["name"] for one in await listed(session, await of_type(session, "namespaces"))]
+    _print(await listed(session, await of_type(session, "nodes")))
     for place in dict.fromkeys(places):
         for word in _TYPES:
-            pods = await listed(session, ObjectTarget(catalog.find(word), place))
+            pods = await listed(session, await of_type(session, word, place))
             _print(pods)
         for pod in pods:
             name = pod["metadata"]["name"]

@@ -68,7 +68,7 @@ async def delete_command(session: Session, **given: Any) -> None:
     for target in targets:
         try:
             if dry_run == "client":
-                answer = await session.client.get(target.path)
+                answer = target.seen or await session.client.get(target.path)
             else:
                 answer = await session.client.delete(target.path, body, lasting(dry_run))
         except StatusError as error:

@@ -3,13 +3,13 @@
 import asyncio
 from collections.abc import Callable
 from functools import partial
-from importlib import import_module
 from typing import Any
 
 import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from skiff.ctl.describe import basics, node, pod, workloads
 from skiff.ctl.describe.pieces import Around
 from skiff.ctl.options import command
 from skiff.ctl.pods import selector_of
@@ -19,21 +19,21 @@ from skiff.ctl.targets import ObjectTarget, events_of, known, listed, named
 
 Describer = Callable[[dict[str, Any], Around], list[str]]
 
+_GROUPS = ("", "apps", "batch")
 _WORKLOADS = ("Deployment", "ReplicaSet", "DaemonSet", "StatefulSet", "ReplicationController", "Job")
-_KINDS = {
-    "Pod": ("pod", "lines"),
-    "Node": ("node", "lines"),
-    **dict.fromkeys(_WORKLOADS, ("workloads", "workload")),
-    "Service": ("basics", "service"),
-    "Namespace": ("basics", "namespace"),
-    "Secret": ("basics", "secret"),
-    "ConfigMap": ("basics", "config_map"),
+_KINDS: dict[str, Describer] = {
+    "Pod": pod.lines,
+    "Node": node.lines,
+    **dict.fromkeys(_WORKLOADS, workloads.workload),
+    "Service": basics.service,
+    "Namespace": basics.namespace,
+    "Secret": basics.secret,
+    "ConfigMap": basics.config_map,
 }
 
 
 def describer(kind: str, group: str) -> Describer:
-    module, function = _KINDS.get(kind, ("", "")) if group in ("", "apps", "batch") else ("", "")
-    return getattr(import_module(f"skiff.ctl.describe.{module or 'basics'}"), function or "generic")
+    return _KINDS.get(kind, basics.generic) if group in _GROUPS else basics.generic
 
 
 @command("describe", "words files selector everywhere")
@@ -81,8 +81,8 @@ async def _around(session: Session, obj: Obj, with_events: bool) -> Around:
     kind, name, place = obj.get("kind"), obj["metadata"]["name"], obj["metadata"].get("namespace", "")
     read = partial(known, session)
     asked = {"events": events_of(session, obj)} if with_events else {}
-    match kind:
-        case "ReplicaSet" | "DaemonSet" | "StatefulSet" | "Job" | "ReplicationController":
+    match kind if obj["apiVersion"].rpartition("/")[0] in _GROUPS else "":  # other groups use these names, too
+        case "ReplicaSet" | "DaemonSet" | "StatefulSet" | "ReplicationController":
             asked["pods"] = read("pods", place, labels=selector_of(obj))
         case "Deployment":
             asked["replica_sets"] = read("replicasets.apps", place, labels=selector_of(obj))

@@ -11,7 +11,7 @@ from skiff.ctl.printing.columns import Columns
 from skiff.ctl.printing.documents import list_of
 from skiff.ctl.printing.formats import printer
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, items_of, resolve, watched
+from skiff.ctl.targets import items_of, of_type, resolve, watched
 
 
 @command("events", "everywhere output no-headers")
@@ -28,7 +28,7 @@ async def events_command(
         if not one.name:
             raise Failure("--for must be in resource/name form")
         fields = f"involvedObject.kind={one.type.kind},involvedObject.name={one.name}"
-    target = ObjectTarget((await session.catalog()).find("events"), "" if everywhere else session.namespace)
+    target = await of_type(session, "events", "" if everywhere else session.namespace)
     wanted = {word.capitalize() for word in types.split(",") if word}
     params, shape, columns = {"fieldSelector": fields} if fields else {}, printer(output), Columns()
     listing = await session.client.get(target.path, params)  # in one piece: the watch begins where it ends

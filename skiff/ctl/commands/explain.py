@@ -1,6 +1,5 @@
 """`explain`: describes the fields of a resource from the server's OpenAPI documents, including custom resources."""
 
-import json
 import textwrap
 from functools import partial
 from itertools import chain
@@ -32,12 +31,12 @@ async def explain_command(session: Session, what: str, recursive: bool, api_vers
     found = catalog.find(word)
     if api_version:
         found = catalog.of_kind(api_version, found.kind)
-    root = f"apis/{found.group}/{found.version}" if found.group else f"api/{found.version}"
+    root = found.base.removeprefix("/")
     paths = (await session.client.get("/openapi/v3"))["paths"]
     if root not in paths:
         raise Failure(f'couldn\'t find resource for "{found.group}/{found.version}, Resource={found.plural}"')
     path, _, query = paths[root]["serverRelativeURL"].partition("?")
-    document = json.loads(await session.client.get_bytes(path, parse_qsl(query)))
+    document = await session.client.get(path, parse_qsl(query))
     for line in explained(document["components"]["schemas"], found, fields, recursive):
         click.echo(line)
 

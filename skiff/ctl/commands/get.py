@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any
@@ -10,16 +10,16 @@ from typing import Any
 import click
 
 from apimachinery import errors
-from apimachinery.errors import StatusError
+from apimachinery.errors import tolerate
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
-from skiff.ctl.past import exactly, revision_at, time_at, version_at
+from skiff.ctl.past import exactly, revision_at, time_at
 from skiff.ctl.printing.columns import Columns
 from skiff.ctl.printing.documents import list_of
 from skiff.ctl.printing.formats import name_of, printer
 from skiff.ctl.printing.server_table import TABLE, TablePrinter, sorter
 from skiff.ctl.session import Session
-from skiff.ctl.targets import ObjectTarget, items_of, listed, named, query, watched
+from skiff.ctl.targets import ObjectTarget, items_of, named, pages, query, watched
 
 
 @command("get", "words files selector field-selector everywhere output no-headers ignore-not-found subresource")
@@ -55,6 +55,7 @@ class _Get:
         self.given = given
         self.output: str = given["output"]
         self.printer = printer(self.output)
+        self.accept = TABLE if self.output in ("", "wide") else "application/json"
         self.failures = session.failures
         self._table = Columns()
         #: The revision of the past state to show, and the age of an object then; empty for the present.
@@ -79,49 +80,31 @@ class _Get:
             with suppress(TimeoutError):
                 async with asyncio.timeout(limit):
                     await self._watch(targets)
-        elif self.printer is not None or self.output.startswith(("name", "custom-columns")):
+        elif self.accept != TABLE:
             await self._objects(targets)
         else:
             await self._tables(targets)
 
-    def _missed(self, error: StatusError) -> None:
-        if not (self.given["ignore_not_found"] and error.code == 404):
-            self.failures.tell(error)
-
     async def _objects(self, targets: list[ObjectTarget]) -> None:
         objects: list[dict[str, Any]] = []
         for target in targets:
-            try:
-                objects += await self._listed(target)
-            except StatusError as error:
-                self._missed(error)
+            for answer in await self._fetch(target):
+                objects += [answer] if target.name and not self.revision else items_of(answer, target.type)
         if self.given["sort_by"]:
             objects.sort(key=sorter(self.given["sort_by"]))
-        if self.output == "name":
-            for obj in objects:
-                click.echo(name_of(obj))
-        elif self.output.startswith("custom-columns"):
-            self._own_columns(objects)
-        elif self.printer is not None:
-            if len(targets) == 1 and targets[0].name:
-                if objects:
-                    click.echo(self.printer(objects[0]), nl=False)
-            elif objects or not (self.failures.met or self.given["ignore_not_found"]):
-                click.echo(self.printer(list_of(objects)), nl=False)
+        if self.printer is None:
+            self._rows(objects)
+        elif len(targets) == 1 and targets[0].name:
+            if objects:
+                click.echo(self.printer(objects[0]), nl=False)
+        elif objects or not (self.failures.met or self.given["ignore_not_found"]):
+            click.echo(self.printer(list_of(objects)), nl=False)
 
-    async def _listed(self, target: ObjectTarget) -> list[dict[str, Any]]:
-        selectors = self.given["selector"], self.given["field_selector"]
-        if not self.revision or not target.name:
-            return await listed(self.session, target, *selectors, exactly(self.revision))
-        found = await version_at(self.session, target, self.revision)
-        if found is None:
-            raise errors.not_found(target.type.plural, target.type.group, target.name)
-        return [found]
-
-    def _own_columns(self, objects: list[dict[str, Any]]) -> None:
-        """Adds rows to the table."""
-        rows = [self._shape.row(obj) for obj in objects]
-        if not self.given["no_headers"]:
+    def _rows(self, objects: list[dict[str, Any]]) -> None:
+        """Prints more names, or more rows of custom columns."""
+        has_columns = self.output.startswith("custom-columns")
+        rows = [self._shape.row(obj) if has_columns else [name_of(obj)] for obj in objects]
+        if has_columns and not self.given["no_headers"]:
             rows.insert(0, self._shape.names)
             self.given["no_headers"] = True
         click.echo("".join(f"{line}\n" for line in self._table.lines(rows)), nl=False)
@@ -143,11 +126,8 @@ class _Get:
         for type_ in types:
             shown = TablePrinter(type_, given, self.age)
             for target in (one for one in targets if one.type is type_):
-                try:
-                    for table in await self._fetch(target):
-                        shown.add(table)
-                except StatusError as error:
-                    self._missed(error)
+                for table in await self._fetch(target):
+                    shown.add(table)
             rows = shown.text(self.given["sort_by"])
             if rows:
                 click.echo(("\n" if printed else "") + "\n".join(rows))
@@ -157,21 +137,18 @@ class _Get:
             click.echo(f"No resources found in {place} namespace." if place else "No resources found", err=True)
 
     async def _fetch(self, target: ObjectTarget) -> list[dict[str, Any]]:
+        """The server's answers; none after an error, which is told."""
         path, params = target.path, {} if target.name else query(self.given["selector"], self.given["field_selector"])
         if self.revision and target.name:  # only lists can be of the past
             path, params = path.rpartition("/")[0], {"fieldSelector": f"metadata.name={target.name}"}
-        exact = exactly(self.revision)
-        if self.given["sort_by"]:
+        if self.given["sort_by"] and self.accept == TABLE:
             params["includeObject"] = "Object"
-        tables = []
-        while True:
-            tables.append(json.loads(await self.session.client.get_bytes(path, params | exact, TABLE)))
-            if self.revision and target.name and not tables[-1].get("rows"):
+        with self.failures, tolerate(404) if self.given["ignore_not_found"] else nullcontext():
+            found = [page async for page in pages(self.session, path, params, exactly(self.revision), self.accept)]
+            if self.revision and target.name and not (found[0].get("rows") or found[0].get("items")):
                 raise errors.not_found(target.type.plural, target.type.group, target.name)
-            more = (tables[-1].get("metadata") or {}).get("continue")
-            if not more:
-                return tables
-            params, exact = {**params, "continue": more}, {}
+            return found
+        return []
 
     async def _watch(self, targets: list[ObjectTarget]) -> None:
         """Prints the present objects, then changes until the user stops it, or the server lacks the history for it."""
@@ -182,9 +159,7 @@ class _Get:
         params = query(given["selector"], ",".join(filter(None, (given["field_selector"], names))))
         del params["limit"]
         collection = target.type.path(target.namespace)
-        tables = self.printer is None and self.output in ("", "wide")
-        accept = TABLE if tables else "application/json"
-        events = given["output_watch_events"]
+        tables, events = self.accept == TABLE, given["output_watch_events"]
         table = TablePrinter(target.type, given, leading="EVENT" if events else "")
 
         def show(kind: str, obj: dict[str, Any]) -> None:
@@ -194,16 +169,14 @@ class _Get:
                     click.echo(line)
             elif self.printer is not None:
                 click.echo(self.printer({"object": obj, "type": kind} if events else obj), nl=False)
-            elif self.output == "name":
-                click.echo(name_of(obj))
             else:
-                self._own_columns([obj])
+                self._rows([obj])
 
         if target.name:
             await client.get(target.path)  # reports a missing object at once
-        listing = json.loads(await client.get_bytes(collection, params, accept))
+        listing = json.loads(await client.get_bytes(collection, params, self.accept))
         if not given["watch_only"]:
             for obj in [listing] if tables else items_of(listing, target.type):
                 show("ADDED", obj)
-        async for kind, obj in watched(self.session, collection, params, listing, accept):
+        async for kind, obj in watched(self.session, collection, params, listing, self.accept):
             show(kind, obj)

@@ -12,7 +12,7 @@ from skiff.ctl.failures import Failure, lines
 from skiff.ctl.options import command, names
 from skiff.ctl.pods import container_named, containers, pods_of
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, listed, parse
+from skiff.ctl.targets import listed, of_type, parse
 
 _SELECTED_TAIL = 10
 
@@ -62,8 +62,7 @@ async def _sources(session: Session, given: Obj) -> list[tuple[str, str, str]]:
     if given["selector"]:
         if words:
             raise Failure("only a selector (-l) or a POD name is allowed")
-        type_ = (await session.catalog()).find("pods")
-        pods = await listed(session, ObjectTarget(type_, session.namespace), given["selector"])
+        pods = await listed(session, await of_type(session, "pods", session.namespace), given["selector"])
         if not pods:
             click.echo(f"No resources found in {session.namespace} namespace.", err=True)
     elif not words:

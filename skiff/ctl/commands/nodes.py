@@ -9,9 +9,10 @@ import click
 from apimachinery.errors import StatusError
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
+from skiff.ctl.owners import controller_of
 from skiff.ctl.printing.formats import RAN, report
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, at, gone, listed, parse, patched
+from skiff.ctl.targets import at, gone, listed, of_type, parse, patched
 from skiff.ctl.words import Command
 
 _MIRROR = "kubernetes.io/config.mirror"
@@ -19,12 +20,12 @@ _TRY_AGAIN = 5.0
 
 
 async def _nodes(session: Session, names: Sequence[str], selector: str, every: bool = False) -> list[dict[str, Any]]:
-    catalog = await session.catalog()
     if bool(names) == bool(selector or every):
         raise Failure("USAGE: name at least one node, or use --selector, but not both")
-    if selector or every:
-        return await listed(session, ObjectTarget(catalog.find("nodes"), ""), selector)
-    return [await session.client.get(one.path) for one in parse(names, catalog, "", "nodes")]
+    targets = parse(names, await session.catalog(), "", "nodes") if names else [await of_type(session, "nodes")]
+    if others := [one for one in targets if one.type.group_resource != "nodes"]:
+        raise Failure(f"{others[0]} is no node")
+    return [node for target in targets for node in await listed(session, target, selector)]
 
 
 async def _mark(session: Session, node: dict[str, Any], closed: bool, dry_run: str) -> None:
@@ -69,14 +70,13 @@ async def drain_command(session: Session, names: tuple[str, ...], selector: str,
 
 async def _drain(session: Session, name: str, given: dict[str, Any], dry_run: str) -> None:
     """Raises Failure; what is wrong with single pods is told only, since others can leave."""
-    pods_type = (await session.catalog()).find("pods")
-    pods = await listed(session, ObjectTarget(pods_type, ""), given["pod_selector"], f"spec.nodeName={name}")
+    pods = await listed(session, await of_type(session, "pods"), given["pod_selector"], f"spec.nodeName={name}")
     leaving, ignored, problems = sorted_out(pods, given)
     if problems:
         raise Failure(f'unable to drain node "{name}" due to error: ' + "; ".join(problems))
     if ignored:
         session.warn("ignoring DaemonSet-managed Pods: " + ", ".join(ignored))
-    removals = (_remove(session, pod, given, dry_run, pods_type) for pod in leaving)
+    removals = (_remove(session, pod, given, dry_run) for pod in leaving)
     try:
         async with asyncio.timeout(seconds(given["timeout"]) or None):
             errors = [one for one in await asyncio.gather(*removals, return_exceptions=True) if one]
@@ -98,7 +98,7 @@ def sorted_out(pods: list[dict[str, Any]], given: dict[str, Any]) -> tuple[list[
         metadata = pod["metadata"]
         name = f"{metadata['namespace']}/{metadata['name']}"
         is_done = (pod.get("status") or {}).get("phase") in ("Succeeded", "Failed")
-        owner = next((one["kind"] for one in metadata.get("ownerReferences") or () if one.get("controller")), "")
+        owner = controller_of(pod).get("kind")
         if _MIRROR in (metadata.get("annotations") or {}):
             continue
         if owner == "DaemonSet" and not is_done:
@@ -116,9 +116,9 @@ def sorted_out(pods: list[dict[str, Any]], given: dict[str, Any]) -> tuple[list[
     return leaving, ignored, [f"cannot delete {text}: {', '.join(names)}" for text, names in reasons.items()]
 
 
-async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], dry_run: str, type_: Any) -> None:
+async def _remove(session: Session, pod: dict[str, Any], given: dict[str, Any], dry_run: str) -> None:
     metadata = pod["metadata"]
-    target = ObjectTarget(type_, metadata["namespace"], metadata["name"])
+    target = await of_type(session, "pods", metadata["namespace"], metadata["name"])
     doing, done = ("deleting", "deleted") if given["disable_eviction"] else ("evicting", "evicted")
     click.echo(f"{doing} pod {target.namespace}/{target.name}{RAN[dry_run]}")
     if dry_run == "client":
@@ -160,11 +160,12 @@ async def taint_command(session: Session, words: tuple[str, ...], overwrite: boo
         raise Failure("at least one taint update is required")
     for node in await _nodes(session, [word for word in words[1:] if word not in changes], given["selector"], all_):
         with session.failures:
+            target = await at(session, node)
+            node = await session.client.get(target.path)  # in a long list, some have changed by their turn
             taints, what = changed(node, changes, overwrite)
             version = {"resourceVersion": node["metadata"]["resourceVersion"]}
             patch = {"metadata": version, "spec": {"taints": taints or None}}
-            after = await patched(session, await at(session, node), node, patch, given)
-            report(after, what, given["output"], given["dry_run"])
+            report(await patched(session, target, node, patch, given), what, given["output"], given["dry_run"])
 
 
 def changed(node: dict[str, Any], changes: list[str], overwrite: bool) -> tuple[list[dict[str, Any]], str]:

@@ -20,7 +20,7 @@ from skiff.ctl.options import command, names
 from skiff.ctl.pods import pod_named
 from skiff.ctl.session import Session
 from skiff.ctl.streams import STDIN, V4, frame, opened, parse
-from skiff.ctl.targets import ObjectTarget, resolve, versions
+from skiff.ctl.targets import of_type, resolve, versions
 
 #: For the rest of an answer after the client's last byte: the protocol cannot say that only one direction has ended.
 REST_SECONDS = 30.0
@@ -51,7 +51,7 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
             await stack.enter_async_context(server)
             for host, number in (one.getsockname()[:2] for one in server.sockets):
                 click.echo(f"Forwarding from {f'[{host}]' if ':' in host else host}:{number} -> {port}")
-        followed = ObjectTarget((await session.catalog()).find("pods"), session.namespace, pod["metadata"]["name"])
+        followed = await of_type(session, "pods", session.namespace, pod["metadata"]["name"])
         with contextlib.suppress(StatusError):  # not all who may forward may list pods
             async for seen in versions(session, followed):
                 if seen is None or seen["metadata"]["uid"] != pod["metadata"]["uid"]:

@@ -15,11 +15,12 @@ from kubeclient.rest import JSON_PATCH, STRATEGIC
 from skiff.ctl.commands.label import CAUSE
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
+from skiff.ctl.owners import owned
 from skiff.ctl.pods import selector_of
 from skiff.ctl.printing.columns import aligned
 from skiff.ctl.printing.formats import printer, report
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, chosen, current, listed, patched, versions
+from skiff.ctl.targets import ObjectTarget, chosen, current, listed, of_type, patched, versions
 from skiff.ctl.three_way import LAST_APPLIED
 from skiff.ctl.words import CommandGroup
 
@@ -123,15 +124,12 @@ class Revision:
 
 async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any]) -> list[Revision]:
     """Oldest first. Raises Failure for types without revisions."""
-    catalog = await session.catalog()
-    uid = obj["metadata"]["uid"]
     if obj["kind"] == "Deployment":
-        sets = await listed(session, ObjectTarget(catalog.find("replicasets.apps"), target.namespace), selector_of(obj))
-        found = [_of_replica_set(one, obj) for one in sets if _owned(one, uid) and _annotation(one, _REVISION)]
+        sets = await listed(session, await of_type(session, "replicasets.apps", target.namespace), selector_of(obj))
+        found = [_of_replica_set(one, obj) for one in owned(sets, obj) if _annotation(one, _REVISION)]
     elif obj["kind"] in ("DaemonSet", "StatefulSet"):
-        type_ = catalog.find("controllerrevisions.apps")
-        held = await listed(session, ObjectTarget(type_, target.namespace), selector_of(obj))
-        found = [_of_controller_revision(one) for one in held if _owned(one, uid)]
+        held = await of_type(session, "controllerrevisions.apps", target.namespace)
+        found = [_of_controller_revision(one) for one in owned(await listed(session, held, selector_of(obj)), obj)]
     else:
         raise Failure(f"no history viewer has been implemented for {obj['kind']}")
     return sorted(found, key=lambda one: one.number)
@@ -161,10 +159,6 @@ def _of_controller_revision(obj: dict[str, Any]) -> Revision:
 
 def _annotation(obj: dict[str, Any], name: str) -> str:
     return str((obj["metadata"].get("annotations") or {}).get(name) or "")
-
-
-def _owned(obj: dict[str, Any], uid: str) -> bool:
-    return any(one.get("uid") == uid and one.get("controller") for one in obj["metadata"].get("ownerReferences") or ())
 
 
 @command("history", "words files selector output", rollout_command)

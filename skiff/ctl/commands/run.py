@@ -19,7 +19,7 @@ from skiff.ctl.failures import Failure
 from skiff.ctl.manifests import documents
 from skiff.ctl.options import MAKING, command, names
 from skiff.ctl.session import Session, seconds
-from skiff.ctl.targets import ObjectTarget, gone, parse, versions
+from skiff.ctl.targets import ObjectTarget, gone, of_type, parse, versions
 
 
 @command("run", f"streams {MAKING}")
@@ -61,9 +61,8 @@ async def run_command(session: Session, **given: Any) -> int:
         if given["expose"]:
             await made(session, service_of(pod, defaultdict(str, port=given["port"])), given)
         return 0
-    type_ = (await session.catalog()).find("pods")
-    target = ObjectTarget(type_, session.namespace, given["name"])
-    answer = await session.client.create(type_.path(target.namespace), pod, {"fieldManager": "skiffctl-run"})
+    target = await of_type(session, "pods", session.namespace, given["name"])
+    answer = await session.client.create(target.type.path(target.namespace), pod, {"fieldManager": "skiffctl-run"})
     try:
         return await _attend(session, target, given)
     finally:

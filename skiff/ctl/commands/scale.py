@@ -30,7 +30,7 @@ async def scale_command(session: Session, **given: Any) -> None:
 
 
 async def _scale(session: Session, target: ObjectTarget, given: dict[str, Any]) -> dict[str, Any]:
-    obj = await session.client.get(target.path)
+    obj = target.seen or await session.client.get(target.path)
     if target.type.subresources and "scale" not in target.type.subresources:
         raise Failure(f"cannot scale {target}: {target.type.group_resource} has no scale")
     scale = target.below("scale")

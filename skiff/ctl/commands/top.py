@@ -10,6 +10,7 @@ from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import show
 from skiff.ctl.session import Session
+from skiff.ctl.targets import listed, of_type
 from skiff.ctl.words import CommandGroup
 
 top_command = CommandGroup("top", help="Show the use of CPU and memory.")
@@ -33,7 +34,7 @@ async def _measured(session: Session, path: str, selector: str, order: str) -> l
 
 def _usage(usage: dict[str, str]) -> tuple[int, int]:
     """Thousandths of a CPU, and MiB."""
-    return Quantity.parse(usage["cpu"]).milli_value(), Quantity.parse(usage["memory"]).value() // (1 << 20)
+    return Quantity.parse(usage.get("cpu", 0)).milli_value(), Quantity.parse(usage.get("memory", 0)).value() >> 20
 
 
 @command("pods pod", "selector everywhere no-headers", top_command)
@@ -65,11 +66,12 @@ async def pods(
 async def nodes(session: Session, name: str, selector: str, no_headers: bool, order: str) -> None:
     """Show the usage of nodes."""
     found = await _measured(session, f"{_BASE}/nodes{'/' + name if name else ''}", selector, order)
-    known = {one["metadata"]["name"]: one for one in (await session.client.get("/api/v1/nodes"))["items"]}
+    asked = await listed(session, await of_type(session, "nodes", name=name), selector)
+    rooms = {one["metadata"]["name"]: one["status"].get("allocatable", {}) for one in asked}
     rows = [] if no_headers else [["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"]]
     for node in found:
         cpu, memory = _usage(node["usage"])
-        have_cpu, have_memory = _usage(known[node["metadata"]["name"]]["status"]["allocatable"])
-        shares = [f"{cpu}m", f"{cpu * 100 // have_cpu}%", f"{memory}Mi", f"{memory * 100 // have_memory}%"]
-        rows.append([node["metadata"]["name"], *shares])
+        have_cpu, have_memory = _usage(rooms.get(node["metadata"]["name"], {}))  # it may be deleted by now
+        shares = [f"{used * 100 // have if have else 0}%" for used, have in ((cpu, have_cpu), (memory, have_memory))]
+        rows.append([node["metadata"]["name"], f"{cpu}m", shares[0], f"{memory}Mi", shares[1]])
     show(rows)

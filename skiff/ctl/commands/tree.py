@@ -2,13 +2,17 @@
 
 import asyncio
 import re
-from typing import Any
+from collections.abc import Container
+from contextlib import suppress
 
 import click
 
+from apimachinery import Obj
 from apimachinery.errors import StatusError
 from kinds.parts import ages
+from kubeclient.catalog import UnknownResource
 from skiff.ctl.options import command
+from skiff.ctl.owners import controller_of
 from skiff.ctl.printing.columns import show
 from skiff.ctl.session import Session
 from skiff.ctl.targets import known, listed, resolve
@@ -17,6 +21,8 @@ from skiff.ctl.targets import known, listed, resolve
 _USUAL = ("replicasets", "pods", "jobs", "controllerrevisions", "endpointslices", "persistentvolumeclaims")
 #: Kinds that nobody owns, or that are deprecated in favour of others that are shown.
 _LEFT_OUT = ("events", "endpoints")
+#: Objects by the uid of their owner, and by their own.
+Children = dict[str, dict[str, Obj]]
 
 
 @command("tree", "words")
@@ -27,67 +33,64 @@ async def tree_command(session: Session, words: tuple[str, ...], every: bool) ->
     \b
     skiffctl tree deploy/hello
     """
-    for target in await resolve(session, words):
-        for obj in await listed(session, target):
-            place = obj["metadata"].get("namespace", "")
-            top = await _top(session, obj)
-            # An operator's objects may own any.
-            every = every or re.search(r"\.(?!k8s\.io/).*/", top["apiVersion"]) is not None
-            rows = drawn(top, await _below(session, place, every), session.now(), obj["metadata"]["uid"])
-            show([["NAME", "READY", "STATUS", "AGE"], *rows])
+    asked = {one["metadata"]["uid"]: one for at in await resolve(session, words) for one in await listed(session, at)}
+    read, below = dict(asked), dict[tuple[str, bool], Children]()
+    tops = [(await _top(session, one, read), one["metadata"].get("namespace", "")) for one in asked.values()]
+    for top, place in {(top["metadata"]["uid"], place): (top, place) for top, place in tops}.values():
+        # An operator's objects may own any.
+        where = place, every or re.search(r"\.(?!k8s\.io/).*/", top["apiVersion"]) is not None
+        if where not in below:
+            below[where] = await _below(session, *where)
+        show([["NAME", "READY", "STATUS", "AGE"], *drawn(top, below[where], session.now(), asked)])
 
 
-async def _top(session: Session, obj: dict[str, Any]) -> dict[str, Any]:
-    """The topmost owner."""
-    catalog = await session.catalog()
-    while owner := next((one for one in obj["metadata"].get("ownerReferences") or () if one.get("controller")), None):
-        type_ = catalog.of_kind(owner["apiVersion"], owner["kind"])
-        namespace = obj["metadata"].get("namespace", "") if type_.namespaced else ""
-        try:
-            obj = await session.client.get(type_.path(namespace, owner["name"]))
-        except StatusError:
-            break
+async def _top(session: Session, obj: Obj, read: dict[str, Obj]) -> Obj:
+    """The topmost owner that can be read. `read` keeps the owners by uid, for later calls."""
+    catalog, passed = await session.catalog(), set()
+    with suppress(StatusError, UnknownResource):
+        while (owner := controller_of(obj)) and (uid := owner["uid"]) not in passed:  # owners may form a circle
+            passed.add(uid)
+            type_, place = catalog.of_kind(owner["apiVersion"], owner["kind"]), obj["metadata"].get("namespace", "")
+            obj = read[uid] = read.get(uid) or await session.client.get(type_.path(place, owner["name"]))
     return obj
 
 
-async def _below(session: Session, namespace: str, every: bool) -> list[dict[str, Any]]:
-    """The objects of a namespace that others may own. What cannot be watched, such as metrics, is none."""
+async def _below(session: Session, namespace: str, every: bool) -> Children:
+    """The objects of a namespace that others own. What cannot be watched, such as metrics, is none."""
     types = [
         one
         for one in (await session.catalog()).types
         if one.preferred and "watch" in one.verbs and (one.namespaced or not namespace)
         if (one.plural not in _LEFT_OUT if every else one.plural in _USUAL)
     ]
-    found: list[dict[str, Any]] = []
+    children: Children = {}
     for some in (types[start : start + 8] for start in range(0, len(types), 8)):
         for objects in await asyncio.gather(*(known(session, one.group_resource, namespace) for one in some)):
-            found += objects or ()  # None: reading it is forbidden, or its server is down
-    return found
+            for obj in objects or ():  # None: reading it is forbidden, or its server is down
+                for owner in obj["metadata"].get("ownerReferences") or ():
+                    children.setdefault(owner["uid"], {})[obj["metadata"]["uid"]] = obj
+    return children
 
 
-def drawn(top: dict[str, Any], objects: list[dict[str, Any]], now: float, marked: str = "") -> list[list[str]]:
-    """One row for each object below `top`; `marked` is the requested one."""
-    children: dict[str, dict[str, dict[str, Any]]] = {}
-    for obj in objects:
-        for owner in obj["metadata"].get("ownerReferences") or ():
-            children.setdefault(owner["uid"], {})[obj["metadata"]["uid"]] = obj
+def drawn(top: Obj, children: Children, now: float, marked: Container[str]) -> list[list[str]]:
+    """One row for each object below `top`; `marked` are the uids of the requested ones."""
     rows: list[list[str]] = []
 
-    def draw(obj: dict[str, Any], start: str, below: str) -> None:
+    def draw(obj: Obj, start: str, below: str, *above: str) -> None:
         metadata = obj["metadata"]
-        mark = " *" if metadata["uid"] == marked and start else ""
+        mark = " *" if metadata["uid"] in marked and start else ""
         rows.append([f"{start}{obj['kind']}/{metadata['name']}{mark}", *_state(obj), ages.of(obj, now)])
-        under = [*children.get(metadata["uid"], {}).values()]
+        under = [one for uid, one in children.get(metadata["uid"], {}).items() if uid not in above]
         under.sort(key=lambda one: (one["kind"], one["metadata"]["name"]))
         for number, one in enumerate(under, 1):
             last = number == len(under)
-            draw(one, below + ("└─" if last else "├─"), below + ("  " if last else "│ "))
+            draw(one, below + ("└─" if last else "├─"), below + ("  " if last else "│ "), *above, metadata["uid"])
 
     draw(top, "", "")
     return rows
 
 
-def _state(obj: dict[str, Any]) -> list[str]:
+def _state(obj: Obj) -> list[str]:
     status = obj.get("status") or {}
     if not isinstance(status, dict):
         return ["-", ""]

@@ -47,12 +47,14 @@ async def wait_command(session: Session, wishes: tuple[str, ...], timeout: str, 
                 raise TimeoutError
             await session.clock.sleep(_PAUSE)
     for target in targets if not creates and None not in judges else ():
-        await session.client.get(target.path)  # Nobody waits if one does not exist.
+        if target.seen is None:
+            await session.client.get(target.path)  # Nobody waits if one does not exist.
     for target in targets:
+        is_done = target.seen is not None and all(judge and judge(target.seen) for judge in judges)
         try:
             async with asyncio.timeout_at(end):
                 for judge in judges:
-                    if (obj := await _until(session, target, judge, is_patient=end is not None)) is not None:
+                    if obj := target.seen if is_done else await _until(session, target, judge, end is not None):
                         report(obj, "condition met", given["output"])
         except TimeoutError:
             session.failures.tell(Failure(f"timed out waiting for the condition on {target.type.plural}/{target.name}"))

@@ -14,6 +14,7 @@ from skiff.ctl import causes
 from skiff.ctl.describe.pieces import last_seen
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
+from skiff.ctl.owners import owned
 from skiff.ctl.pods import selector_of
 from skiff.ctl.printing.formats import name_of
 from skiff.ctl.session import Session
@@ -35,9 +36,9 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
     targets = parse(words or ["pods"], await session.catalog(), session.namespace, "pods" if len(words) == 1 else "")
     if not (objects := [obj for target in targets for obj in await listed(session, target)]):
         raise Failure(f"there are no pods in {session.namespace}: name an object, such as deploy/hello")
-    well: list[str] = []
+    search, well = Search(session), list[str]()
     for obj in objects:
-        search = Search(session)
+        search.seen.clear()
         try:
             await search.look(obj)
             well += [name_of(obj), *search.seen]
@@ -55,12 +56,14 @@ class Trouble(Exception):
 
 
 class Search:
-    """Asks for no more than the answer needs, and does without what the user may not read."""
+    """Asks for no more than the answers need, nothing twice, and does without what the user may not read."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
         #: What was looked at, and what could not be.
         self.seen: list[str] = []
+        self._known: dict[tuple[str, ...], list[Obj] | None] = {}
+        self._taken: causes.Amounts | None = None
 
     async def look(self, obj: Obj) -> None:
         """Returns if nothing is wrong with an object, nor with others that it needs. Raises Trouble."""
@@ -87,8 +90,7 @@ class Search:
             return await self._unplaced(obj)
         children: list[Obj] = []
         if kind == "CronJob" and not spec["suspend"]:
-            jobs = await self._read("jobs", place) or ()
-            own = [one for one in jobs if metadata["uid"] in str(one["metadata"].get("ownerReferences"))]
+            own = owned(await self._read("jobs", place), obj)
             children = sorted(own, key=lambda one: str(one["metadata"]["creationTimestamp"]))[-1:]
         elif spec.get("selector") and (kind == "Service" or "template" in spec):
             children = await self._read("pods", place, labels=selector_of(obj)) or []
@@ -135,8 +137,9 @@ class Search:
         words = re.split(r"\. (?:no new claims|preemption)", words)[0]
         if re.search("Insufficient|taint|unschedulable|affinity/selector", words):
             nodes = await self._read("nodes")
-            others = await self._read("pods") if nodes and "Insufficient" in words else ()
-            words = causes.unplaced(pod, words, nodes, others or ()) if nodes else words
+            if nodes and "Insufficient" in words and self._taken is None:
+                self._taken = causes.requested(await self._read("pods") or ())
+            words = causes.unplaced(pod, words, nodes, self._taken or {}) if nodes else words
         await self._tell(words, causes.about(pod), pod["metadata"]["namespace"])
 
     async def _service(self, service: Obj, chosen: list[Obj], about: dict[str, str]) -> None:
@@ -169,7 +172,9 @@ class Search:
 
     async def _read(self, word: str, place: str = "", name: str = "", labels: str = "") -> list[Obj] | None:
         """Empty if there are none; None if this user may not read them."""
-        found = await known(self._session, word, place, name, labels)
+        if (question := (word, place, name, labels)) not in self._known:
+            self._known[question] = await known(self._session, *question)
+        found = self._known[question]
         self.seen.append(f"{word} ({'which you may not read' if found is None else name or len(found)})")
         return found
 

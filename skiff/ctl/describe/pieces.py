@@ -9,6 +9,7 @@ from typing import Any
 from apimachinery import Obj, timestamps
 from apimachinery.quantity import Quantity
 from kinds.parts import ages
+from skiff.ctl.owners import controller_of
 
 NONE = "<none>"
 _HIDDEN = frozenset({"kubectl.kubernetes.io/last-applied-configuration"})
@@ -81,9 +82,8 @@ def title_of(key: str) -> str:
     return {"Uid": "UID", "Api Version": "API Version", "Os Image": "OS Image"}.get(title, title)
 
 
-def owner(metadata: Mapping[str, Any]) -> list[str]:
-    refs = metadata.get("ownerReferences") or ()
-    return [f"Controlled By:\t{one['kind']}/{one['name']}" for one in refs if one.get("controller")]
+def owner(obj: Obj) -> list[str]:
+    return [f"Controlled By:\t{one['kind']}/{one['name']}"] if (one := controller_of(obj)) else []
 
 
 def amounts(title: str, found: Mapping[str, Any] | None, indent: str) -> list[str]:
@@ -124,12 +124,6 @@ def event_age(event: Mapping[str, Any], now: float) -> str:
     if count > 1 and first:
         return f"{last} (x{count} over {ages.since(first, now)})"
     return last
-
-
-def selector(found: Mapping[str, Any] | None) -> str:
-    from apimachinery.selectors import from_label_selector
-
-    return str(from_label_selector(found)) if found else NONE
 
 
 def conditions(found: Sequence[Mapping[str, Any]] | None, fields: Sequence[str] = ("Status", "Reason")) -> list[str]:

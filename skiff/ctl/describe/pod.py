@@ -29,7 +29,7 @@ def lines(pod: Obj, around: Around) -> list[str]:
     found.append(f"IP:\t{status.get('podIP', '')}")
     addresses = status.get("podIPs") or ()
     found += ["IPs:", *(f"  IP:\t{one['ip']}" for one in addresses)] if addresses else [f"IPs:\t{NONE}"]
-    found += owner(metadata) + fields(status, {"nominatedNodeName": "NominatedNodeName"})
+    found += owner(pod) + fields(status, {"nominatedNodeName": "NominatedNodeName"})
     for key, statuses, title in (
         ("initContainers", "initContainerStatuses", "Init Containers"),
         ("containers", "containerStatuses", "Containers"),

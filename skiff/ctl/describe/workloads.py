@@ -3,8 +3,10 @@
 from collections.abc import Sequence
 
 from apimachinery import Obj
-from skiff.ctl.describe.pieces import NONE, Around, conditions, events, head, owner, selector, time
+from skiff.ctl.describe.pieces import NONE, Around, conditions, events, head, owner, time
 from skiff.ctl.describe.template import template_lines
+from skiff.ctl.owners import owned
+from skiff.ctl.pods import selector_of
 
 _REVISION = "deployment.kubernetes.io/revision"
 _SCHEDULED = (
@@ -18,14 +20,13 @@ _SCHEDULED = (
 
 def workload(obj: Obj, around: Around) -> list[str]:
     kind, metadata, spec, status = obj["kind"], obj["metadata"], obj["spec"], obj.get("status") or {}
-    chosen = {"matchLabels": spec.get("selector")} if kind == "ReplicationController" else spec.get("selector")
     lines = head(obj)
-    lines.insert(len(lines) if kind == "Deployment" else 2, f"Selector:\t{selector(chosen)}")
+    lines.insert(len(lines) if kind == "Deployment" else 2, f"Selector:\t{selector_of(obj)}")
     if kind in ("Deployment", "StatefulSet"):
         lines.insert(2, f"CreationTimestamp:\t{time(metadata.get('creationTimestamp'))}")
-    lines += owner(metadata) + _counts(kind, spec, status)
+    lines += owner(obj) + _counts(kind, spec, status)
     if kind not in ("Deployment", "Job"):
-        lines.append(_phases(around.pods or ()))
+        lines.append(_phases(owned(around.pods, obj)))
     lines += template_lines(spec["template"])
     for claim in spec.get("volumeClaimTemplates") or ():
         storage = ((claim["spec"].get("resources") or {}).get("requests") or {}).get("storage", "")
@@ -34,14 +35,12 @@ def workload(obj: Obj, around: Around) -> list[str]:
     if kind != "Job":
         lines += conditions(status.get("conditions"))
     if kind == "Deployment":
-        lines += _replica_sets(obj, around.replica_sets or [])
+        lines += _replica_sets(obj, owned(around.replica_sets, obj))
     return lines + events(around.events, around.now)
 
 
-def _replica_sets(obj: Obj, found: list[Obj]) -> list[str]:
+def _replica_sets(obj: Obj, own: list[Obj]) -> list[str]:
     revision = (obj["metadata"].get("annotations") or {}).get(_REVISION)
-    uid = obj["metadata"]["uid"]
-    own = [one for one in found if any(ref.get("uid") == uid for ref in one["metadata"].get("ownerReferences") or ())]
     new = [one for one in own if (one["metadata"].get("annotations") or {}).get(_REVISION) == revision]
     old = [one for one in own if one not in new]
     old.sort(key=lambda one: str(one["metadata"].get("creationTimestamp")))

@@ -64,7 +64,11 @@ def test_an_object_of_an_unknown_type_is_an_outline() -> None:
 
 def test_a_stateful_set_shows_how_it_is_updated() -> None:
     strategy = {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 1}}
-    spec = {"updateStrategy": strategy, "selector": {}, "template": {"spec": {"containers": []}}}
+    spec = {
+        "updateStrategy": strategy,
+        "selector": {"matchLabels": {"a": "b"}},
+        "template": {"spec": {"containers": []}},
+    }
     obj = {"kind": "StatefulSet", "metadata": META, "spec": spec}
     found = [line.split() for line in described("StatefulSet", "apps", obj)]
     assert ["Partition:", "0"] in found
@@ -147,5 +151,6 @@ def test_a_tree_of_owners() -> None:
         return {"kind": kind, "metadata": metadata}
 
     top = thing("Deployment", "d")
-    rows = drawn(top, [thing("ReplicaSet", "r", "d"), thing("Pod", "p", "r"), thing("Pod", "q", "r")], NOW, "p")
+    pods = {name: thing("Pod", name, "r") for name in "pq"}
+    rows = drawn(top, {"d": {"r": thing("ReplicaSet", "r", "d")}, "r": pods}, NOW, {"p"})
     assert [row[0] for row in rows] == ["Deployment/d", "└─ReplicaSet/r", "  ├─Pod/p *", "  └─Pod/q"]

@@ -153,14 +153,14 @@ def test_why_no_node_takes_a_pod(more: dict[str, Any], nodes: list[dict[str, Any
     there = asking("2")
     there["spec"]["nodeName"] = "n1"
     said = "0/2 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
-    words = causes.unplaced(asking("3"), said, nodes, [there])
+    words = causes.unplaced(asking("3"), said, nodes, causes.requested([there]))
     assert causes.sentence(words, causes.about(asking("3"))).startswith(sentence)
 
 
 def test_a_device_that_no_node_has() -> None:
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"example.com/gpu": "1"}}}]}
-    words = causes.unplaced(there, "0/1 nodes are available: 1 Insufficient example.com/gpu", [node("n1")], [])
+    words = causes.unplaced(there, "0/1 nodes are available: 1 Insufficient example.com/gpu", [node("n1")], {})
     assert causes.sentence(words, causes.about(there)).startswith(
         "no node offers example.com/gpu; see whether the device"
     )
@@ -221,9 +221,9 @@ def test_nodes_that_a_pod_does_not_ask_for_are_not_its_trouble(more: dict[str, A
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "2"}}}], **more}
     master, said = node("n1", taint="master"), "1 Insufficient cpu, 1 node(s) had untolerated taint(s)"
-    assert causes.unplaced(there, said, [master, node("n2", "1", disk="ssd")], []).startswith("too little cpu")
+    assert causes.unplaced(there, said, [master, node("n2", "1", disk="ssd")], {}).startswith("too little cpu")
     assert (
-        causes.unplaced(there, said, [master, node("n2", taint="gpu", disk="ssd")], []) == "taint gpu:NoSchedule on n2"
+        causes.unplaced(there, said, [master, node("n2", taint="gpu", disk="ssd")], {}) == "taint gpu:NoSchedule on n2"
     )
 
 
@@ -231,7 +231,7 @@ def test_a_node_that_has_never_reported_has_no_room() -> None:
     there = pod({})
     there["spec"] = {"containers": [{"name": "web", "resources": {"requests": {"cpu": "9"}}}]}
     nodes = [node("n1"), node("n2") | {"status": {}}]
-    assert causes.unplaced(there, "1 Insufficient cpu", nodes, []) == "too little cpu: 9 wanted, 4 on n1"
+    assert causes.unplaced(there, "1 Insufficient cpu", nodes, {}) == "too little cpu: 9 wanted, 4 on n1"
 
 
 def with_sidecar(state: dict[str, Any], sidecar: dict[str, Any], phase: str) -> dict[str, Any]:

@@ -181,8 +181,9 @@ async def told(
                     known.update(signs(end))
                     fields = ", ".join(sorted({field for _, field in end}))
                     print(f"({name} differs in {fields}; making it shorter takes some minutes)", file=sys.stderr)
-                    story, end = await theatre.shortest(story, end)
-                    end = await theatre.confirmed(story, end)
+                    short, shown = await theatre.shortest(story, end)
+                    if shown := await theatre.confirmed(short, shown):  # or else it only differed by chance
+                        story, end = short, shown
                     known.update(signs(end))
                 note(
                     {"name": name, "found": [asdict(one) for one in end.values()], "story": list(story) if end else []}

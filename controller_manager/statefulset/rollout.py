@@ -125,7 +125,7 @@ def _update(view: StatefulRollout, replicas: Sequence[Pod | None], result: Moves
     room = max(limit - sum(not view.available(pod) for pod in replicas), 0)
     staying = [pod for pod in reversed(replicas[found.partition :]) if pod and pod.metadata.deletionTimestamp is None]
     outdated = [pod for pod in staying if revision_of(pod) != view.update]
-    if not view.in_order:  # those that are down anyway cost nothing
+    if not view.in_order:  # those that are down anyway cost nothing (upstream's pull request 137666, after 1.36)
         result.delete += [pod for pod in outdated if not view.available(pod)]
         outdated = [pod for pod in outdated if view.available(pod)]
     result.delete += outdated[:room]

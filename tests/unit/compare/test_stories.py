@@ -69,6 +69,25 @@ def test_a_story_is_shortened_by_steps_and_by_fields() -> None:
     assert without(story, [(0, ()), (1, ("create", "spec", "a"))]) == [{"create": {"spec": {"b": 2}}}, {"wait": 2}]
 
 
+def test_a_field_leaves_only_one_of_two_steps_that_share_an_object() -> None:
+    obj = {"a": 1}
+    assert without([{"create": obj}, {"apply": obj}], [(0, ("create", "a"))]) == [{"create": {}}, {"apply": obj}]
+
+
+async def test_a_difference_stays_if_a_shorter_story_showed_it_by_chance(monkeypatch: pytest.MonkeyPatch) -> None:
+    whole, lucky = [{"wait": 1}, {"wait": 2}], iter([True] * 2)
+
+    async def play(theatre: run.Theatre, story: Story) -> tuple[int, End]:
+        shows = story == whole or (story == whole[1:] and next(lucky, False))
+        return len(story), {("Pod a", "x"): Parted("x", 1, 2, "Pod a", None)} if shows else {}
+
+    monkeypatch.setattr(run, "opened", lambda folder, upstream: nullcontext())
+    monkeypatch.setattr(run.Theatre, "play", play)
+    told: list[dict[str, Any]] = []
+    await run.told(Path(), None, {"s": whole}, told.append)
+    assert [(len(one["found"]), one["story"]) for one in told] == [(1, whole)]
+
+
 async def test_what_differs_once_is_played_again_to_its_end(monkeypatch: pytest.MonkeyPatch) -> None:
     """Otherwise nobody would have compared the later steps."""
     plays: list[int] = []

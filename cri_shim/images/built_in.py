@@ -92,8 +92,8 @@ trap 'exit 0' TERM INT
 httpd -f -p "${1:-8080}" -h /www &
 wait $!
 """
-# With a time limit, wget of BusyBox 1.35 (Debian 12) ends by a segmentation fault. Here `timeout` sets the limit.
-# The path is absolute because the shell's own copy of BusyBox has no wget, see `shell_of`.
+# Tutorials give wget a time limit, which not every build of BusyBox offers. Here `timeout` sets it.
+# The path is absolute because the shell's own copy of BusyBox has no wget, see `toolbox_entries`.
 WGET = """#!/bin/sh
 seconds= left=$#
 while [ "$left" -gt 0 ]; do
@@ -101,9 +101,8 @@ while [ "$left" -gt 0 ]; do
   case $word in
     --timeout=*) seconds=${word#*=} ;;
     -T?*) seconds=${word#-T} ;;
-    -T|--timeout|-[cqS]T|-[cqS][cqS]T)
-      seconds=$1; shift; left=$((left - 1))
-      case $word in -[cqS]*) set -- "$@" "${word%T}" ;; esac ;;
+    -T|--timeout) seconds=$1; shift; left=$((left - 1)) ;;
+    -[cqS]?*) set -- "-${word#??}" "$@" "${word%"${word#??}"}"; left=$((left + 1)) ;;  # one letter at a time
     *) set -- "$@" "$word" ;;
   esac
 done

@@ -13,8 +13,9 @@ from cri_shim.images.built_in import WGET, toolbox_entries
 @pytest.mark.parametrize(
     ("given", "run"),
     [
-        (("-qO-", "http://x"), ["wget", "-qO-", "http://x"]),
-        (("-qO-", "--timeout=2", "http://x"), ["timeout 2", "wget", "-qO-", "http://x"]),
+        (("-qO-", "http://x"), ["wget", "-q", "-O-", "http://x"]),
+        (("-qO-", "--timeout=2", "http://x"), ["timeout 2", "wget", "-q", "-O-", "http://x"]),
+        (("-qScOT", "http://x"), ["wget", "-q", "-S", "-c", "-OT", "http://x"]),
         (("-T", "3", "--header", "X: a b", "http://x"), ["timeout 3", "wget", "--header", "X: a b", "http://x"]),
         (("-T3", "http://x"), ["timeout 3", "wget", "http://x"]),
         (("-qT", "3", "http://x"), ["timeout 3", "wget", "-q", "http://x"]),

@@ -143,7 +143,7 @@ def _frontends(port: int, made: Tables, texts: dict[str, str], place: HaproxySet
     """Mostly one. If TLS of a port is not always for HTTP, the first one looks which name the client wants, and leads
     it to others behind it.
     """
-    listeners = [listener.one for listener in made.ports[port].values()]
+    listeners = list(made.ports[port].values())
     has_tls, protocols = bool(listeners[0].tls), {one.protocol for one in listeners}
     name, table = f"port-{port}", made.twins[port]
     if protocols == {"http"}:
@@ -164,7 +164,7 @@ def _frontends(port: int, made: Tables, texts: dict[str, str], place: HaproxySet
 
 
 def _http(name: str, bind: str, port: int, made: Tables, texts: dict[str, str], place: HaproxySetup) -> str:
-    listeners = [listener.one for listener in made.ports[port].values() if listener.one.protocol == "http"]
+    listeners = [one for one in made.ports[port].values() if one.protocol == "http"]
     values = {"table": made.twins[port], "again": made.twins[port], "unless": "", "scheme": "http", "end": END}
     if is_shared(made.ports[port]):  # who asks for another host than with TLS may be misdirected, which Lua finds out
         values |= {"again": "none", "unless": " || !{ req.hdr(host),strcmp(sess.sni) eq 0 }"}

@@ -7,8 +7,9 @@ only data in both: a table has each unusual byte as a number, and a path that wo
 
 import hashlib
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import chain
 
 from msgspec import Struct
 from msgspec.structs import asdict, replace
@@ -52,20 +53,8 @@ class Way(Struct, frozen=True):
         return f"tls-{digest(repr(self.backend))[:12]}"
 
 
-@dataclass(slots=True)
-class MergedListener:
-    """A listener with the sites of all documents that have it, by their key in the table."""
-
-    one: routes.ProxyListener
-    sites: dict[str, list[routes.Site]] = field(default_factory=dict)
-
-    @property
-    def needs_certificate(self) -> bool:
-        return self.one.clients is not None and self.one.clients.required
-
-
 #: The listeners of a port by their host.
-Port = dict[str, MergedListener]
+Port = dict[str, routes.ProxyListener]
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,33 +74,33 @@ def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> Tables:
     paths: dict[str, str] = {}
     ports: dict[int, object] = {}
     patterns: set[str] = set()
+    first: dict[object, int] = {}
     for number, port in made.ports.items():
-        made.twins[number] = next((one for one in ports if _content(made.ports[one]) == _content(port)), number)
+        made.twins[number] = first.setdefault(_content(port), number)
         if made.twins[number] != number:
             continue
-        found = {}
+        found, shared = {}, is_shared(port)
         for host, listener in port.items():
-            sites = {}
-            for key, parts in listener.sites.items():
-                rules = [rule for part in parts for rule in part.rules]
-                if len(parts) > 1:
-                    rules.sort(key=lambda rule: rule.rank)
+            sites, needs_certificate = {}, listener.clients is not None and listener.clients.required
+            for given in listener.sites:
+                key = f"?{given.host[1:]}" if given.one_label else given.host
                 rules = [
                     replace(rule, path=f"(?is)(?:{rule.path}).*", kind="regex") if rule.kind == "start" else rule
-                    for rule in rules
+                    for rule in given.rules
                 ]
                 admissions = [rule.filters.admission for rule in rules if rule.filters is not None]
                 made.users.update(one.users for one in admissions if one is not None and one.users is not None)
-                patterns.update(_patterns(rules))
+                patterns.update(rule.path for rule in rules if rule.kind == "regex")
+                patterns.update(one.value for rule in rules for one in (*rule.headers, *rule.query) if one.is_regex)
                 site = _site(rules, made.ways)
-                is_plain = key[:1] not in ("", "*", "?") and not listener.needs_certificate
-                is_plain &= listener.one.protocol == "http"  # connections have no path to look up
+                is_plain = key[:1] not in ("", "*", "?") and not needs_certificate
+                is_plain &= listener.protocol == "http"  # connections have no path to look up
                 is_plain = is_plain and _nearest(port, key) is listener and _shorten(f"{number}:{key}", rules, paths)
-                if not is_plain or is_shared(port):
+                if not is_plain or shared:
                     sites[key] = site
-            kind = {"protocol": listener.one.protocol, "tls": listener.one.tls}
-            found[host] = {"sites": sites, "needs_certificate": listener.needs_certificate, **kind}
-        ports[number] = {"listeners": found, "is_shared": is_shared(port)}
+            kind = {"protocol": listener.protocol, "tls": listener.tls}
+            found[host] = {"sites": sites, "needs_certificate": needs_certificate, **kind}
+        ports[number] = {"listeners": found, "is_shared": shared}
     expressions = {one: _expression(one, made.files, folder) for one in sorted(patterns)}
     made.files[TABLE] = f"return {lua({'ports': ports, 'expressions': expressions})}\n"
     made.files[PATHS] = "".join(f"{key} {value}\n" for key, value in sorted(paths.items()))
@@ -119,21 +108,27 @@ def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> Tables:
 
 
 def merged(documents: Iterable[routes.RoutesDocument]) -> dict[int, Port]:
-    """The listeners of all documents. The first one of a port and host says how it speaks."""
-    found: dict[int, Port] = {}
-    for given in (one for document in documents for one in document.listeners):
-        also = []
-        if given.tls_port:
-            sites = tuple(replace(site, rules=tuple(map(_with_tls, site.rules))) for site in given.sites)
-            also = [replace(given, port=given.tls_port, tls="terminate", outside_port=443, sites=sites)]
-        for one in (given, *also):
-            listener = found.setdefault(one.port, {}).setdefault(one.host, MergedListener(one))
-            if one is not listener.one:
-                listener.one = replace(listener.one, certificates=listener.one.certificates + one.certificates)
-            for site in one.sites:
-                key = f"?{site.host[1:]}" if site.one_label else site.host
-                listener.sites.setdefault(key, []).append(site)
-    return found
+    """The listeners of all documents, as one for each port and host."""
+    found: dict[int, dict[str, list[routes.ProxyListener]]] = {}
+    for one in (one for document in documents for one in document.listeners):
+        found.setdefault(one.port, {}).setdefault(one.host, []).append(one)
+        if one.tls_port:
+            sites = tuple(replace(site, rules=tuple(map(_with_tls, site.rules))) for site in one.sites)
+            also = replace(one, port=one.tls_port, tls="terminate", outside_port=443, sites=sites)
+            found.setdefault(also.port, {}).setdefault(also.host, []).append(also)
+    return {number: {host: _joined(some) for host, some in port.items()} for number, port in found.items()}
+
+
+def _joined(listeners: Sequence[routes.ProxyListener]) -> routes.ProxyListener:
+    """The first one says how it speaks. It gets the certificates and sites of all, with one site for each host."""
+    parts: dict[tuple[str, bool], list[tuple[routes.RouteRule, ...]]] = {}
+    for site in (site for one in listeners for site in one.sites):
+        parts.setdefault((site.host, site.one_label), []).append(site.rules)
+    sites = tuple(
+        routes.Site(host, tuple(sorted(chain(*some), key=lambda rule: rule.rank)) if some[1:] else some[0], one_label)
+        for (host, one_label), some in parts.items()
+    )
+    return replace(listeners[0], sites=sites, certificates=tuple(chain(*(one.certificates for one in listeners))))
 
 
 def _with_tls(rule: routes.RouteRule) -> routes.RouteRule:
@@ -144,7 +139,7 @@ def _with_tls(rule: routes.RouteRule) -> routes.RouteRule:
     return replace(rule, filters=filters if filters != routes.RouteFilters() else None)
 
 
-def _nearest(port: Port, host: str) -> MergedListener | None:
+def _nearest(port: Port, host: str) -> routes.ProxyListener | None:
     """The listener for a name, as `routes.lua` finds it."""
     labels = host.split(".")
     names = host, *(f"*.{'.'.join(labels[number:])}" for number in range(1, len(labels))), ""
@@ -153,14 +148,14 @@ def _nearest(port: Port, host: str) -> MergedListener | None:
 
 def is_shared(port: Port) -> bool:
     """Whether clients may have the certificate of one host and ask for another one."""
-    return len(port) > 1 and any(listener.one.tls for listener in port.values())
+    return len(port) > 1 and any(listener.tls for listener in port.values())
 
 
 def _content(port: Port) -> object:
     """What makes the table of a port."""
-    if any(listener.one.protocol == "tcp" for listener in port.values()):
+    if any(listener.protocol == "tcp" for listener in port.values()):
         return id(port)  # this table also says how TLS ends, and names frontends of its port
-    return is_shared(port), {host: (one.sites, one.needs_certificate) for host, one in port.items()}
+    return is_shared(port), frozenset((host, frozenset(one.sites), one.clients) for host, one in port.items())
 
 
 def _site(rules: Sequence[routes.RouteRule], ways: dict[str, Way]) -> dict[str, object]:
@@ -187,9 +182,7 @@ def _way(rule: routes.RouteRule, ways: dict[str, Way]) -> str:
     for share in (one for one in rule.shares if one.backend != routes.NOBODY):
         section = backend_name(share.backend) + name
         ways[f"{section}{EACH}" if limit else section] = replace(made, backend=share.backend)
-    for filters in (rule.filters, *(share.filters for share in rule.shares)):
-        if filters is None:
-            continue
+    for filters in filter(None, (rule.filters, *(share.filters for share in rule.shares))):
         others = [mirror.backend for mirror in filters.mirrors]
         others += [filters.errors.backend] if filters.errors is not None else []
         if filters.admission is not None and filters.admission.auth is not None:
@@ -215,13 +208,6 @@ def _shorten(host: str, rules: Sequence[routes.RouteRule], paths: dict[str, str]
         return False
     paths |= found
     return True
-
-
-def _patterns(rules: Iterable[routes.RouteRule]) -> Iterator[str]:
-    for rule in rules:
-        if rule.kind == "regex":
-            yield rule.path
-        yield from (one.value for one in (*rule.headers, *rule.query) if one.is_regex)
 
 
 def _expression(pattern: str, files: dict[str, str], folder: str) -> dict[str, str]:

@@ -1,17 +1,20 @@
-"""The proxy's work grows in proportion to addresses, endpoints, files and policies, and no more."""
+"""The proxy's work grows in proportion to addresses, endpoints, routes, files and policies, and no more."""
 
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import msgspec
 import pytest
 
 from kube_proxy.http.haproxy import arrange
 from kube_proxy.http.process import HaproxyProcess
+from kube_proxy.http.tables import tables
 from kube_proxy.policies.views import NetworkPolicy, PodAddress, PodMeta
 from kube_proxy.rules.base import Network
 from kube_proxy.rules.service_map import Endpoint, ServicePort
 from kube_proxy.rules.services import ServiceRules
+from kubeclient.agreements.routes import ProxyListener, RoutesDocument, Site, SiteCertificate
 from tests.steps import Counted, lines_run
 from tests.unit.controller_manager.test_traffic_growth import Work, ips
 from tests.unit.kube_proxy.policy_world import Node
@@ -42,7 +45,39 @@ def peers_that_share_their_first_label(count: int) -> Work:
     return work
 
 
-CASES = a_load_balancer_on_all_nodes, endpoints_behind_an_ingress, peers_that_share_their_first_label
+def tables_of(listeners: list[ProxyListener]) -> Work:
+    return lambda: tables([RoutesDocument((one,)) for one in listeners], "/")
+
+
+def gateways_with_ports_of_their_own(count: int) -> Work:
+    return tables_of([ProxyListener(number, sites=(Site(f"h{number}"),)) for number in range(count)])
+
+
+def listeners_of_one_port(count: int) -> Work:
+    return tables_of([ProxyListener(80, host=host, sites=(Site(host),)) for host in ips(count)])
+
+
+class Appended(tuple[Any, ...]):
+    """Each item that `+` copies counts as a line."""
+
+    __slots__ = ()
+
+    def __radd__(self, other: tuple[Any, ...]) -> tuple[Any, ...]:
+        return tuple(one for part in (other, self) for one in part)
+
+
+def ingresses_with_certificates(count: int) -> Work:
+    return tables_of([ProxyListener(443, certificates=Appended([SiteCertificate(pem)])) for pem in ips(count)])
+
+
+CASES = (
+    a_load_balancer_on_all_nodes,
+    endpoints_behind_an_ingress,
+    peers_that_share_their_first_label,
+    gateways_with_ports_of_their_own,
+    listeners_of_one_port,
+    ingresses_with_certificates,
+)
 
 
 @pytest.mark.parametrize("case", CASES)

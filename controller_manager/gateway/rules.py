@@ -44,9 +44,7 @@ class Translator:
             for place, match in enumerate(rule.matches or ({},)):
                 one = _matching(match, made)
                 specific = (not one.method, -len(one.headers), -len(one.query))
-                by_path = _RANKS[one.kind], -len(one.path)
-                if kind == "GRPCRoute" and one.path and not match["method"].get("service"):
-                    by_path = _RANKS["prefix"], -1  # a method alone comes after all that name a service
+                by_path = _RANKS["prefix" if one.any_service else one.kind], one.rank
                 found.append(((by_path, specific, age, (number, place)), one))
         return found, problems[0] if problems else None
 
@@ -129,6 +127,7 @@ def _matching(match: Obj, rule: routes.RouteRule) -> routes.RouteRule:
     path = match.get("path") or {"type": "PathPrefix", "value": "/"}
     kind, value = path["type"], unquote(path["value"])
     if isinstance(method, dict):  # that of a GRPCRoute
+        rule = replace(rule, any_service=not method.get("service"))
         method, kind, value = "", *_grpc_path(method.get("type", "Exact"), method)
     kind = {"Exact": "exact", "RegularExpression": "regex"}.get(kind, "prefix")
     return replace(

@@ -197,6 +197,8 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     #: `prefix` (whole elements of a path), `exact`, `regex` (matches the whole path), or `start` (a regular expression
     #: for the path's beginning, in upper or lower case).
     kind: str = "prefix"
+    #: The path is for a method of gRPC alone. It ranks as `/`: after all that name a service, however short.
+    any_service: bool = False
     method: str = ""
     headers: tuple[ValueMatch, ...] = ()
     query: tuple[ValueMatch, ...] = ()
@@ -214,7 +216,7 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     @property
     def rank(self) -> tuple[bool, int]:
         """The order of rules that come from Ingresses or from several documents."""
-        return self.kind != "exact", -len(self.path)
+        return self.kind != "exact", -1 if self.any_service else -len(self.path)
 
 
 class Site(Struct, frozen=True, omit_defaults=True):

@@ -24,6 +24,7 @@ from controller_manager.gateway.references import PolicyState, References
 from controller_manager.ingress.certificates import Pairs
 from controller_manager.ingress.controller import SERVICES
 from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Secret, Service
+from kube_proxy.http.tables import merged
 from kubeclient.agreements.routes import (
     HTTP_PORT,
     NAMESPACE,
@@ -35,6 +36,7 @@ from kubeclient.agreements.routes import (
     ProxyListener,
     RouteBackend,
     RouteRule,
+    RoutesDocument,
     ValueMatch,
 )
 from kubeclient.informer import Informers
@@ -229,6 +231,14 @@ def test_methods_of_grpc_are_paths() -> None:
     site.route("rpc", to("web", *({"method": one} for one in methods)), kind="GRPCRoute")
     found = [(one.kind, one.path, one.shares[0].backend.protocol) for one in site.rules()]
     assert found == [("exact", "/a.B/C", "h2c"), ("prefix", "/a.B", "h2c"), ("regex", "/[^/]+/C", "h2c")]
+
+
+def test_a_service_of_grpc_counts_before_a_method_alone_if_gateways_share_a_host() -> None:
+    old, new = Site(), Site()
+    old.route("rpc", to("web", {}, {"method": {"method": "C"}}, {"method": {"service": "a.B"}}), kind="GRPCRoute")
+    new.route("rpc", to("web", {"method": {"service": "b"}}), kind="GRPCRoute")
+    (site,) = merged(RoutesDocument(one.served()) for one in (old, new))[10080][""].sites
+    assert [one.path for one in site.rules] == ["/a.B", "/b", "/[^/]+/C", ""]
 
 
 def test_alternatives_for_a_method_of_grpc_all_belong_to_its_service() -> None:

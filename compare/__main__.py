@@ -86,12 +86,12 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
     else:
         chosen = {f"{CONTROLLERS}:{name}": story for name, story in drawn.workloads().items() if only in ("", name)}
     JOURNAL.mkdir(exist_ok=True)
-    total = len(chosen)
+    total, undecided = len(chosen), []
     journal = JOURNAL / f"stories-{arguments.seed}-{total}.jsonl"
     with journal.open("a+") as file:
         file.seek(0)
         for line in map(json.loads, file):
-            if not line["found"]:  # the others are played again, since somebody may have mended them
+            if not (line["found"] or line.get("varying")):  # somebody may have mended the others
                 chosen.pop(line["name"], None)
         done = itertools.count((earlier := total - len(chosen)) + 1)
         print(f"({len(chosen)} of {total} stories are still to be played)", file=sys.stderr)
@@ -101,12 +101,15 @@ def stories(folder: Path, arguments: argparse.Namespace, report: Report) -> str:
             print(f"({next(done)} of {total}: {line['name']})", file=sys.stderr)
             if line["found"]:
                 print(run.row(line), flush=True)
+            elif line["varying"]:
+                undecided.append(line["name"])
+                print(f"# {line['name']} is undecided: each play differed, the last in {'; '.join(line['varying'])}")
             for one in line["found"]:
                 report.add(line["name"], one["about"], "", Difference(one["field"], one["ours"], one["upstream"]))
 
         asyncio.run(run.told(folder, arguments.upstream, chosen, note))
     journal.unlink(missing_ok=True)  # runs of single stories share it
-    return f"{total} stories" + (f", of which an interrupted run has played {earlier}" if earlier else "")
+    return f"{total} stories ({len(undecided)} undecided{f', {earlier} of an interrupted run' if earlier else ''})"
 
 
 def _stop(number: int, _: object) -> None:

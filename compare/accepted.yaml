@@ -849,3 +849,15 @@
   - fields: [status]
     upstream: '201'
     ours: .podCertificate.
+- reason: a namespace that waits for pods says so; upstream's says that nothing is left (kubernetes/kubernetes#138208)
+  where:
+  - fields: ['Namespace.status.conditions[].message']
+    upstream: All content successfully removed
+    ours: 'remaining: pods. has'
+  # These come with that message, which differs on its own if something else than pods is left.
+  - fields: ['Namespace.status.conditions[].message']
+    upstream: All content-preserving finalizers finished
+  - fields: ['Namespace.status.conditions[].reason']
+    ours: Remain
+  - fields: ['Namespace.status.conditions[].status']
+    upstream: 'False'

@@ -55,7 +55,7 @@ any pod: &pod
       - absent
       - absent
       - [{name: v, persistentVolumeClaim: {claimName: disk}}]
-      - [{name: v, ephemeral: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], storageClassName: {any: [PLACE, none]}, resources: {requests: {storage: 1Gi}}}}}}]
+      - [{name: v, ephemeral: {volumeClaimTemplate: {spec: {accessModes: [ReadWriteOnce], storageClassName: {any: [PLACE, PLACE-none]}, resources: {requests: {storage: 1Gi}}}}}}]
 
 mains:
 - share: 5
@@ -114,7 +114,7 @@ mains:
       persistentVolumeClaimRetentionPolicy: {any: [absent, absent, {whenScaled: Delete}, {whenDeleted: Delete}]}
       selector: {matchLabels: {app: MAIN}}
       template: *pod
-      volumeClaimTemplates: {any: [absent, absent, [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: {any: [PLACE, PLACE, none]}, resources: {requests: {storage: 1Gi}}}}]]}
+      volumeClaimTemplates: {any: [absent, absent, [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: {any: [PLACE, PLACE, PLACE-none]}, resources: {requests: {storage: 1Gi}}}}]]}
   patch:
   - *scale
   - *scale
@@ -318,8 +318,8 @@ others:
 - *volume
 # A disk that has to be attached. No driver does it, but a step may say that it has.
 - - {apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: PLACE.example.com}, spec: {attachRequired: {any: [true, true, false]}}}
-  - {<<: *volume, metadata: {name: PLACE-csi}, spec: {accessModes: [{any: [ReadWriteOnce, ReadWriteOnce, ReadWriteOncePod]}], storageClassName: none, capacity: {storage: 2Gi}, persistentVolumeReclaimPolicy: {any: [Retain, Delete]}, csi: {driver: PLACE.example.com, volumeHandle: one}}}
-  - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: disk}, spec: {accessModes: [{any: [ReadWriteOnce, ReadWriteOnce, ReadWriteOncePod]}], storageClassName: none, volumeName: {any: [absent, PLACE-csi]}, resources: {requests: {storage: 1Gi}}}}
+  - {<<: *volume, metadata: {name: PLACE-csi}, spec: {accessModes: [{any: [ReadWriteOnce, ReadWriteOnce, ReadWriteOncePod]}], storageClassName: PLACE-none, capacity: {storage: 2Gi}, persistentVolumeReclaimPolicy: {any: [Retain, Delete]}, csi: {driver: PLACE.example.com, volumeHandle: one}}}
+  - {apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: disk}, spec: {accessModes: [{any: [ReadWriteOnce, ReadWriteOnce, ReadWriteOncePod]}], storageClassName: PLACE-none, volumeName: {any: [absent, PLACE-csi]}, resources: {requests: {storage: 1Gi}}}}
 # Devices for claims: two on any node of the story.
 - &devices
   - {apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: PLACE}, spec: {selectors: [{cel: {expression: "device.driver == 'PLACE.example.com'"}}]}}
@@ -340,7 +340,7 @@ others:
 - apiVersion: v1
   kind: PersistentVolumeClaim
   metadata: {name: disk}
-  spec: {accessModes: [ReadWriteOnce], storageClassName: {any: [PLACE, none, absent]}, resources: {requests: {storage: {any: [1Gi, 2Gi]}}}}
+  spec: {accessModes: [ReadWriteOnce], storageClassName: {any: [PLACE, PLACE-none, absent]}, resources: {requests: {storage: {any: [1Gi, 2Gi]}}}}
 - {apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: PLACE}, provisioner: {any: [kubernetes.io/no-provisioner, disk.example.com]}, volumeBindingMode: WaitForFirstConsumer}
 - &scaler
   apiVersion: autoscaling/v2

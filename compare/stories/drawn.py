@@ -48,6 +48,8 @@ def story(seed: int, number: int) -> list[Step]:
     beside: list[Obj] = list(chain.from_iterable(together))
     rng.shuffle(groups := [[obj], *together])
     steps: list[Step] = [{"create": one} for one in chain.from_iterable(groups)]
+    if any(one["kind"] == "CustomResourceDefinition" for one in beside):
+        steps.append({"wait": 30})  # so often garbage collectors look for new kinds
     for _ in range(rng.randint(2, 6)):
         if not rng.randrange(_HASTY):
             steps[-1]["soon"] = rng.choice(_SOON)

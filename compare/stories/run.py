@@ -163,7 +163,10 @@ def _differences(actors: Sequence[Actor], refusals: Sequence[list[str]]) -> End:
 async def told(
     folder: Path, upstream: Path | None, stories: Mapping[str, Story], note: Callable[[dict[str, Any]], object]
 ) -> None:
-    """Gives `note` the name of each story that was played, what differs, and the shortest story that shows it."""
+    """Gives `note` the name of each story that was played, what differs, and the shortest story that shows it.
+
+    If no play has ended alike but nothing differs each time, `varying` has the fields that differed last.
+    """
     left = iter(stories.items())
     async with opened(folder / "ours", None) as ours, opened(folder / "upstream", upstream) as theirs:
         theatre = Theatre((ours, theirs))
@@ -172,9 +175,8 @@ async def told(
         async def work() -> None:
             for name, story in left:
                 for _ in range(PLAYS):  # what differs by chance ends a play early, too
-                    steps, end = await theatre.play(story)
-                    end = await theatre.confirmed(story[:steps], end)
-                    if end or steps == len(story):
+                    steps, seen = await theatre.play(story)
+                    if (end := await theatre.confirmed(story[:steps], seen)) or not seen:
                         break
                 story = story[:steps]
                 if end and not signs(end) <= known:
@@ -185,9 +187,8 @@ async def told(
                     if shown := await theatre.confirmed(short, shown):  # or else it only differed by chance
                         story, end = short, shown
                     known.update(signs(end))
-                note(
-                    {"name": name, "found": [asdict(one) for one in end.values()], "story": list(story) if end else []}
-                )
+                found, varying = list(map(asdict, end.values())), [] if end else sorted({field for _, field in seen})
+                note({"name": name, "found": found, "story": list(story) if end else [], "varying": varying})
 
         await asyncio.gather(*(work() for _ in range(AT_ONCE)))
 

@@ -53,6 +53,8 @@ class Actor:
         self.scene = stage.scenes[place]
         #: Real names of nodes -> names in the story.
         self._roles: dict[str, str] = {}
+        #: Kind and name -> uid, of what the story has made. The scene has no custom objects.
+        self._made: dict[tuple[str, str], str] = {}
 
     def view(self) -> StoryNames:
         return StoryNames(self.scene, self.place, self._roles)
@@ -103,7 +105,7 @@ class Actor:
         (group, _, version), kind = obj["apiVersion"].rpartition("/"), obj["kind"]
         info = find_kind(group, version, kind) or ResourceInfo(group, version, kind, f"{kind.lower()}s")
         if "create" in step:
-            return await self._try(self._client.create, info.path(self.place), obj)
+            return await self._try(self._create, info.path(self.place), obj)
         path = info.path(self.place, obj["metadata"]["name"])
         if "apply" in step:
             how = {"fieldManager": step["manager"], "force": str(step.get("force", False)).lower()}
@@ -111,6 +113,10 @@ class Actor:
         if step.get("subresource") == "scale":
             del obj["apiVersion"], obj["kind"]
         return await self._to(path, {**step, "patch": obj} if "patch" in step else {"delete": step.get("options")})
+
+    async def _create(self, path: str, obj: Obj) -> None:
+        made = (await self._client.create(path, obj))["metadata"]
+        self._made[obj["kind"], made["name"]] = made["uid"]
 
     async def _to(self, path: str, step: Step) -> list[str]:
         """Does to one object what the step says."""
@@ -170,8 +176,8 @@ class Actor:
         if "containers" in part:
             part.setdefault("nodeSelector", {}).setdefault(_LABEL, self.place)
         for owner in part.get("ownerReferences") or ():
-            named = (one for one in self.scene.of_kind(owner["kind"]) if one["metadata"]["name"] == owner["name"])
-            owner.setdefault("uid", next(named, {"metadata": {"uid": "none"}})["metadata"]["uid"])
+            uids = {one["metadata"]["name"]: one["metadata"]["uid"] for one in self.scene.of_kind(owner["kind"])}
+            owner.setdefault("uid", uids.get(owner["name"]) or self._made.get((owner["kind"], owner["name"]), "none"))
         return part
 
     async def _try(self, call: Callable[[str, Any], Awaitable[object]], path: str, body: Any) -> list[str]:

@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import AsyncIterator
 from contextlib import nullcontext
+from itertools import count
 from pathlib import Path
 from typing import Any, cast
 
@@ -15,6 +16,7 @@ from compare.stories import drawn, run
 from compare.stories.run import End, Story, without
 from compare.stories.stage import WATCHED, Scene, Stage
 from compare.stories.state import Parted, StoryNames, differences
+from compare.stories.steps import Actor
 from kinds.resources import find_kind
 from kubeclient.rest import WatchEvent
 from tests.waiting import SECONDS
@@ -100,7 +102,42 @@ async def test_what_differs_once_is_played_again_to_its_end(monkeypatch: pytest.
     monkeypatch.setattr(run.Theatre, "play", play)
     told: list[dict[str, Any]] = []
     await run.told(Path(), None, {"s": [{"wait": 1}, {"wait": 2}, {"wait": 3}]}, told.append)
-    assert (plays, told) == ([3, 1, 3], [{"name": "s", "found": [], "story": []}])
+    assert (plays, told) == ([3, 1, 3], [{"name": "s", "found": [], "story": [], "varying": []}])
+
+
+@pytest.mark.parametrize("step", [1, 2])
+async def test_a_story_that_never_ends_alike_does_not_count_as_equal(
+    monkeypatch: pytest.MonkeyPatch, step: int
+) -> None:
+    upstream = count(1)
+
+    async def play(theatre: run.Theatre, story: Story) -> tuple[int, End]:
+        return step, {("Pod a", "x"): Parted("x", 0, next(upstream), "Pod a", None)}
+
+    monkeypatch.setattr(run, "opened", lambda folder, upstream: nullcontext())
+    monkeypatch.setattr(run.Theatre, "play", play)
+    told: list[dict[str, Any]] = []
+    await run.told(Path(), None, {"s": [{"wait": 1}, {"wait": 2}]}, told.append)
+    assert [(one["found"], one["varying"]) for one in told] == [([], ["x"])]
+
+
+def test_no_story_can_take_the_volumes_of_another() -> None:
+    made = [step["create"] for number in range(300) for step in drawn.story(1, number) if "create" in step]
+    assert {one["spec"]["storageClassName"][:5] for one in made if one["kind"] == "PersistentVolume"} == {"PLACE"}
+
+
+async def test_a_custom_object_can_be_an_owner() -> None:
+    sent: list[Any] = []
+
+    class Client:
+        async def create(self, path: str, obj: Any) -> Any:
+            sent.append(obj["metadata"])
+            return {"metadata": {**obj["metadata"], "uid": str(len(sent))}}
+
+    actor, kind = Actor(Stage(cast(Any, Client())), "story-00001"), {"apiVersion": "a.example/v1", "kind": "Thing"}
+    await actor.take({"create": {**kind, "metadata": {"name": "a"}}})
+    await actor.take({"create": {**kind, "metadata": {"name": "b", "ownerReferences": [{**kind, "name": "a"}]}}})
+    assert sent[1]["ownerReferences"][0]["uid"] == "1"
 
 
 async def test_what_a_watch_has_missed_is_read_from_a_list() -> None:

@@ -102,6 +102,8 @@ class RestClient:
         self.answers = asyncio.Event()
         #: Whether informers may ask for watches that begin with the present objects: only newer apiservers know them.
         self.streams_lists = False
+        #: Whether watches take the rests that their callers allow.
+        self.rests = True
         self._clock = clock or SystemClock()
         self._tokens = TokenSource(config)
         self._issued: Tokens | None = None
@@ -194,7 +196,7 @@ class RestClient:
         reply = await self._send("GET", target(path, query), {"Accept": accept}, None, seconds + 30.0)
         try:
             await _accepted(reply)
-            async for line in _lines(reply, rest_seconds):
+            async for line in _lines(reply, rest_seconds if self.rests else 0.0):
                 event = _decode_event(line)
                 yield WatchEvent(event.type, bytes(event.object))
         finally:

@@ -144,6 +144,7 @@ class ControlPlane:
         """A client that acts as `name`, one of USERS."""
         client = RestClient(KubeConfig(f"http://{APISERVER}", token=self._tokens[name]), name, self.clock)
         client.streams_lists = True  # half of all requests until the cluster is ready would be lists
+        client.rests = False  # or `settle` and `advance` would return before garbage is collected
         return client
 
     def write_tokens(self, others: str = "") -> Path:

@@ -196,7 +196,7 @@ mains:
       podFailurePolicy: {any: [absent, absent, {rules: [{action: {any: [FailIndex, FailJob, Ignore]}, onExitCodes: {operator: In, values: [1, 3]}}]}]}
       backoffLimitPerIndex: 0-1
       maxFailedIndexes: {any: [absent, absent, 0, 1]}
-      successPolicy: {any: [absent, absent, {rules: [{succeededIndexes: {any: ["0", "0-1"]}}]}, {rules: [{succeededCount: 1}]}, {rules: [{succeededIndexes: "0,1", succeededCount: 1}]}]}
+      successPolicy: {any: [absent, absent, {rules: [{succeededIndexes: {any: ["0", "0,1"]}}]}, {rules: [{succeededCount: 1}]}, {rules: [{succeededIndexes: "0,1", succeededCount: 1}]}]}
   patch:
   - &elastic {spec: {completions: 1, parallelism: 1}}
   - {spec: {completions: 3, parallelism: 3}}

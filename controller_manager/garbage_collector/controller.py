@@ -22,11 +22,11 @@ from functools import partial
 
 from msgspec import structs, to_builtins
 
-from apimachinery.errors import tolerate
+from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
 from component_base.tasks import first_of
 from component_base.troubles import Troubles
-from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Vertex
+from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Vertex, same_place
 from controller_manager.views import AnyObject
 from kubeclient import discovery
 from kubeclient.events import EventRecorder, reference_to
@@ -200,12 +200,17 @@ class GarbageCollector(Syncer):
 
     async def _is_absent(self, vertex: Vertex, owner: OwnerReference, path: str) -> bool:
         above = self._graph.vertices.get(owner.uid)
-        if above is not None and not above.is_virtual and above.path == path:
+        if above is not None and self._graph.names(vertex, owner, above):
             return False
-        if above is not None and above.absent_at == path:
+        if above is not None and same_place(above.absent_at, path):
             return True
-        found = await self._client.find(path) or {}
-        if (found.get("metadata") or {}).get("uid") == owner.uid:
+        try:
+            may_exist = ((await self._client.get(path)).get("metadata") or {}).get("uid") == owner.uid
+        except StatusError as error:
+            if error.code != 404:
+                raise
+            may_exist = not error.details  # about the path, not the object: the version was just switched off
+        if may_exist:
             self._unresolved.add(vertex.uid)  # it may be deleted before a watch shows it
             return False
         if above is not None:

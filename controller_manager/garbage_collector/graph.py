@@ -1,10 +1,10 @@
 """The graph of owners and dependents of all kinds, by uid, built from metadata watches. Pure.
 
 An owner that is referenced but was never seen is *virtual*: before any dependent is deleted, the apiserver is asked
-once whether it exists. The same is done for references whose uid is right, but not their version, kind, namespace or
-name.
+once whether it exists. So it is for references whose uid is right, but not their group, kind, namespace or name.
 """
 
+import re
 from collections.abc import Collection
 
 from msgspec import Struct
@@ -14,6 +14,7 @@ from kubeclient.views import Meta, OwnerReference
 
 ORPHAN = "orphan"
 FOREGROUND = "foregroundDeletion"
+_VERSION = re.compile(r"^(/apis/[^/]+)/[^/]+")
 
 
 class Vertex(Struct, gc=False):
@@ -93,7 +94,7 @@ class Graph:
         doubtful = set()
         for dependent in map(self.vertices.__getitem__, vertex.dependents):
             for owner in dependent.owners:
-                if owner.uid == vertex.uid and not self._names(dependent, owner, vertex):
+                if owner.uid == vertex.uid and not self.names(dependent, owner, vertex):
                     doubtful.add(dependent.uid)
                     self._check_place(dependent, owner, vertex)
         return doubtful
@@ -102,10 +103,10 @@ class Graph:
         if not above.is_virtual and above.meta.namespace not in ("", vertex.meta.namespace):
             self.misplaced.append((vertex, owner))
 
-    def _names(self, vertex: Vertex, owner: OwnerReference, above: Vertex) -> bool:
-        """Whether the reference says of `above` what was seen of it."""
+    def names(self, vertex: Vertex, owner: OwnerReference, above: Vertex) -> bool:
+        """Whether the reference says of `above` what was seen of it, in whichever version."""
         resource = self.served.get((owner.apiVersion, owner.kind))
-        if resource is None or resource.collection != above.collection or owner.name != above.meta.name:
+        if resource is None or not same_place(resource.collection, above.collection) or owner.name != above.meta.name:
             return False
         return above.meta.namespace in ("", vertex.meta.namespace)
 
@@ -116,7 +117,7 @@ class Graph:
             wanted.update(vertex.dependents)
         # An object with owners is processed after each change, since one of its owners may be gone already.
         for owner, above in ((one, self.vertices[one.uid]) for one in vertex.owners):
-            if above.is_virtual or above.waits_for_dependents or not self._names(vertex, owner, above):
+            if above.is_virtual or above.waits_for_dependents or not self.names(vertex, owner, above):
                 wanted.add(vertex.uid)
         return wanted
 
@@ -162,6 +163,11 @@ class Graph:
             seen.update(one.uid for one in below)
             left += [one for one in below if one.waits_for_dependents]
         return vertex.uid in seen
+
+
+def same_place(path: str, other: str) -> bool:
+    """Whether two REST paths differ at most in the version of their group."""
+    return path == other or _VERSION.sub(r"\1", path) == _VERSION.sub(r"\1", other)
 
 
 def _blocked(vertex: Vertex) -> set[str]:

@@ -10,6 +10,7 @@ import msgspec
 import pytest
 from msgspec import structs
 
+from apimachinery import errors
 from component_base.tasks import spawn
 from controller_manager import options
 from controller_manager.catalog import Manager
@@ -113,7 +114,8 @@ class World(httpx.AsyncBaseTransport):
         name = request.url.path.rpartition("/")[2]
         self.asked.append((request.method, name, json.loads(request.content) if request.content else None))
         if request.method == "GET" and name not in self.existing:
-            return httpx.Response(404, json={"kind": "Status", "code": 404, "reason": "NotFound", "message": "no"})
+            error = errors.path_not_found() if "/v1beta1/" in request.url.path else errors.not_found("", "", name)
+            return httpx.Response(404, json=error.body())
         return httpx.Response(200, json={"metadata": {"name": name, "uid": self.existing.get(name, "")}})
 
     async def look_at(self, *uids: str) -> list[tuple[str, str, Any]]:
@@ -202,6 +204,20 @@ async def test_the_right_uid_at_another_place_is_no_owner(
     assert asked == (["uid-a"] if done or reported else [])
     assert [method for method, _, _ in await world.look_at("uid-a")] == done
     assert world.reported == ([("a", "OwnerRefInvalidNamespace")] if reported else [])
+
+
+@pytest.mark.parametrize(("seen", "asked"), [("never", ["GET"]), ("alive", []), ("deleted", ["DELETE"])])
+async def test_a_version_that_was_just_switched_off_says_nothing_about_an_owner(seen: str, asked: list[str]) -> None:
+    world, old = World(), dataclasses.replace(SERVED["apps/v1", "ReplicaSet"], version="v1beta1")
+    world.graph.served = SERVED | {(old.api_version, old.kind): old}
+    owner = OwnerReference(old.api_version, old.kind, "set", "uid-set")
+    world.graph.observe(PODS, structs.replace(meta("a"), ownerReferences=[owner]))
+    if seen != "never":
+        world.graph.observe(SETS, meta("set"))
+    if seen == "deleted":
+        world.graph.forget("uid-set")
+    await world.look_at("uid-a")
+    assert [method for method, _, _ in world.asked] == asked
 
 
 async def test_an_owner_that_exists_though_unseen_protects() -> None:

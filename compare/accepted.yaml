@@ -861,3 +861,8 @@
     ours: Remain
   - fields: ['Namespace.status.conditions[].status']
     upstream: 'False'
+- reason: upstream may hear that an evicted pod is gone before its own request has returned, and then calls the eviction off
+  where:
+  - fields: ['Event.messages, items']
+    ours: '[]'
+    theirs: Cancelling deletion of Pod

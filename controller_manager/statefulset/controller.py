@@ -44,9 +44,12 @@ class StatefulSetController(Controller):
 
         def on_claim(old: Claim | None, new: Claim | None) -> None:
             # A pod may have waited until the claim of an earlier one is gone, or has lost its owner.
+            # If the pod is there, a user took the owner away to save the data: to put it back at once would lose them.
             if old is not None and (new is None or _keepers(old) != _keepers(new)):
-                for found in self._sets.indexed("first claim", f"{old.metadata.key.rpartition('-')[0]}-0"):
-                    enqueue(found.metadata.key)
+                stem, _, number = old.metadata.key.rpartition("-")
+                for found in self._sets.indexed("first claim", f"{stem}-0"):
+                    if new is None or self._pods.get(f"{found.metadata.key}-{number}") is None:
+                        enqueue(found.metadata.key)
 
         def first_claims(found: StatefulSet) -> list[str]:
             return [f"{found.metadata.namespace}/{name}" for name in identity.claim_names(found, 0).values()]

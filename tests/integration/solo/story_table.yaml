@@ -172,3 +172,9 @@
   - {create: {apiVersion: v1, kind: Service, metadata: {name: front}, spec: {selector: {app: set}, ports: [{name: a, port: 80, targetPort: http}]}}}
   - {all: Endpoints, first: 1, patch: {metadata: {labels: {app: other}}}}
   ends: {Endpoints front: {metadata: {labels: {app: other}}}}
+- shows: a claim that a user has freed of its owner outlives its database
+  story:
+  - create: {<<: *db, spec: {serviceName: db, persistentVolumeClaimRetentionPolicy: {whenDeleted: Delete}, selector: {matchLabels: {app: db}}, template: {metadata: {labels: {app: db}}, spec: *containers}, volumeClaimTemplates: [{metadata: {name: data}, spec: {accessModes: [ReadWriteOnce], storageClassName: PLACE, resources: {requests: {storage: 1Gi}}}}]}}
+  - {all: PersistentVolumeClaim, patch: {metadata: {ownerReferences: null}}}
+  - delete: {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}}
+  ends: {Pod db-0: null, PersistentVolumeClaim data-db-0: {metadata: {deletionTimestamp: null, ownerReferences: null}}}

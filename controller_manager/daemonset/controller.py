@@ -100,7 +100,7 @@ class DaemonSetController(Controller):
                 by_node.setdefault(node_of(pod), []).append(pod)
         nodes = sorted(self._nodes.items())
         places = [NodePods(name, *placement.fit(spec, node), by_node.pop(name, [])) for name, node in nodes]
-        lost = [p for rest in by_node.values() for p in rest if not p.spec.nodeName]
+        lost = [pod for node, rest in by_node.items() for pod in rest if node and not pod.spec.nodeName]
         return places, [pod for pod in lost if pod.metadata.deletionTimestamp is None]
 
     def _actions(self, view: DaemonRollout, owner: OwnerKind, wanted: Moves) -> tuple[list[Action], float | None]:

@@ -178,3 +178,8 @@
   - {all: PersistentVolumeClaim, patch: {metadata: {ownerReferences: null}}}
   - delete: {apiVersion: apps/v1, kind: StatefulSet, metadata: {name: db}}
   ends: {Pod db-0: null, PersistentVolumeClaim data-db-0: {metadata: {deletionTimestamp: null, ownerReferences: null}}}
+- shows: a DaemonSet lets a pod wait that names no node
+  story:
+  - create: *agent
+  - create: {<<: *pod, metadata: {name: stray, labels: {app: web}}, spec: {<<: *containers, nodeSelector: {tier: hot}}}
+  ends: {Pod stray: {metadata: {ownerReferences: [{name: agent}]}, status: {phase: Pending}}}

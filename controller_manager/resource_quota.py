@@ -160,7 +160,7 @@ class ResourceQuotaController(Syncer):
             await self.sync(key, now, is_second=True)
         if is_overtaken:  # only a count without a charge in between frees the room of objects that none has seen
             raise modified("resourcequotas", "", found.metadata.name)
-        return RECOUNT_PODS_SECONDS if all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
+        return RECOUNT_PODS_SECONDS if not custom and all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
 
     async def _give_back(self, path: str, counted: Obj, used: Amounts, freed: Amounts) -> bool:
         """Reads and writes without a count in between, which leaves admission little time to come first."""

@@ -120,7 +120,8 @@ class StorageVersionMigrator(Syncer):
                     try:
                         await self._client.patch(resource.path(meta.get("namespace", ""), meta["name"]), body, MERGE)
                     except StatusError as error:
-                        if error.code in PASSING:
+                        # A 404 without details is about the version: the next round finds one that is served.
+                        if error.code in PASSING or (error.code == 404 and not error.details):
                             await self._write(one, _running(total - done, total, f": {error}"))
                             raise
                         if error.code not in {404, 409}:  # changed or deleted since

@@ -16,13 +16,14 @@ the uid and resourceVersion of the checked object.
 
 import asyncio
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from copy import copy
 from functools import partial
 
 from msgspec import structs, to_builtins
 
-from apimachinery.errors import StatusError, tolerate
+from apimachinery import Obj
+from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from component_base.tasks import first_of
 from component_base.troubles import Troubles
@@ -44,6 +45,7 @@ RESYNC_SECONDS = 30.0
 #: The collector may hear of a change so many seconds late: it watches nearly all objects, and few changes need work.
 REST_SECONDS = 0.1
 NEEDED = frozenset({"delete", "list", "watch"})
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 
 class GarbageCollector(Syncer):
@@ -84,15 +86,6 @@ class GarbageCollector(Syncer):
         self._graph.served = {(r.api_version, kind): r for r in served for kind in (r.kind, r.kind.lower())}
         preferred = {(r.group, r.plural): r for r in reversed(served)}  # the first of each stays
         found = {r.collection: r for name, r in preferred.items() if name not in IGNORED and set(r.verbs) >= NEEDED}
-        # A kind whose server does not answer at the moment still has its objects.
-        if gone := {path for path in self._informers.keys() - found.keys() if path.rpartition("/")[0] not in stale}:
-            for path in gone:
-                del self._informers[path]
-                if path in self.running:
-                    self.running.pop(path).cancel()
-            # Their dependents wait, since nobody can be asked for the owners until the kind is served again.
-            for uid in self._graph.forget_kinds(gone):
-                self._enqueue(uid)
         new = found.keys() - self._informers.keys()
         for path in new:
             informer = self._shared.at(path)
@@ -107,10 +100,28 @@ class GarbageCollector(Syncer):
         # A kind whose objects cannot be listed, as without its conversion webhook, must not block the others.
         await first_of(wait_synced([self._informers[path] for path in new]), self._clock.sleep(RESYNC_SECONDS))
         self._is_listing = False
+        for path in self._informers.keys() - found.keys():
+            if path.rpartition("/")[0] not in stale:  # a kind whose server does not answer still has its objects
+                self._retire(path, next((self._informers[one] for one in found if same_place(one, path)), None))
         # Check objects again whose owner had an unknown kind: it may be known now, and the owner deleted.
         again, self._unresolved = self._unresolved, set()
         for uid in again:
             self._enqueue(uid)
+
+    def _retire(self, path: str, successor: Informer[AnyObject] | None) -> None:
+        """Stops watching a version, unless no other shows its objects: their owners would not wait for them then."""
+        *_, group, _, plural = path.split("/")
+        is_defined = DEFINITIONS in self._informers and self._informers[DEFINITIONS].get(f"{plural}.{group}")
+        if len(self._informers[path]) and (is_defined if successor is None else not successor.synced.is_set()):
+            return
+        del self._informers[path]
+        if path in self.running:
+            self.running.pop(path).cancel()
+        for uid in self._graph.forget_kind(path):
+            self._enqueue(uid)
+        if successor is not None:
+            for one in successor.values():  # the old watch may have been the last to show it
+                self._on_change(successor.path, None, one)
 
     def _on_change(self, path: str, old: AnyObject | None, new: AnyObject | None) -> None:
         wanted: set[str] = set()
@@ -195,8 +206,7 @@ class GarbageCollector(Syncer):
         checked = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion}
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": policy, "preconditions": checked}
         # After a 409 it is processed again: it has changed since it was checked.
-        with tolerate(404):
-            await self._client.delete(vertex.path, options)
+        await _unless_gone(self._client.delete(vertex.path, options))
 
     async def _is_absent(self, vertex: Vertex, owner: OwnerReference, path: str) -> bool:
         above = self._graph.vertices.get(owner.uid)
@@ -204,13 +214,8 @@ class GarbageCollector(Syncer):
             return False
         if above is not None and same_place(above.absent_at, path):
             return True
-        try:
-            may_exist = ((await self._client.get(path)).get("metadata") or {}).get("uid") == owner.uid
-        except StatusError as error:
-            if error.code != 404:
-                raise
-            may_exist = not error.details  # about the path, not the object: the version was just switched off
-        if may_exist:
+        found = await _unless_gone(self._client.get(path))
+        if (found.get("metadata") or {}).get("uid") == owner.uid:
             self._unresolved.add(vertex.uid)  # it may be deleted before a watch shows it
             return False
         if above is not None:
@@ -220,8 +225,17 @@ class GarbageCollector(Syncer):
     async def _write(self, vertex: Vertex, field: str, kept: Sequence[object]) -> None:
         """Replaces a list in the object's metadata, unless the object has changed."""
         meta = {"uid": vertex.uid, "resourceVersion": vertex.meta.resourceVersion, field: to_builtins(kept) or None}
-        with tolerate(404):
-            await self._client.patch(vertex.path, {"metadata": meta}, MERGE)
+        await _unless_gone(self._client.patch(vertex.path, {"metadata": meta}, MERGE))
 
     async def _remove_finalizer(self, vertex: Vertex, finalizer: str) -> None:
         await self._write(vertex, "finalizers", [one for one in vertex.meta.finalizers if one != finalizer])
+
+
+async def _unless_gone(request: Awaitable[Obj]) -> Obj:
+    """Empty if the object does not exist. A 404 without details is a failure: only its version is switched off."""
+    try:
+        return await request
+    except StatusError as error:
+        if error.code != 404 or not error.details:
+            raise
+        return {}

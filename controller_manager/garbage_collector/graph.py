@@ -5,7 +5,6 @@ once whether it exists. So it is for references whose uid is right, but not thei
 """
 
 import re
-from collections.abc import Collection
 
 from msgspec import Struct
 
@@ -137,9 +136,9 @@ class Graph:
             self.vertices[uid] = Vertex(uid, "", vertex.meta, vertex.dependents, absent_at=path)
         return wanted
 
-    def forget_kinds(self, collections: Collection[str]) -> set[str]:
-        """Forgets all objects of kinds that are no longer served: nobody will tell that they were deleted."""
-        gone = [vertex.uid for vertex in self.vertices.values() if vertex.collection in collections]
+    def forget_kind(self, collection: str) -> set[str]:
+        """Forgets all objects of a kind that is no longer watched: nobody will tell that they were deleted."""
+        gone = [vertex.uid for vertex in self.vertices.values() if vertex.collection == collection]
         return set().union(*(self.forget(uid, is_deleted=False) for uid in gone))
 
     def _unlink(self, owner_uid: str, uid: str) -> None:

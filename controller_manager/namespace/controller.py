@@ -82,8 +82,8 @@ class NamespaceController(Syncer):
             return await self._finalize(current, lasted)
         self._left[key] = remains.kinds
         await self._report(namespace, remains, now)
-        # A group's server may be back at once or after days: with each attempt the time so far doubles.
-        wait = lasted if remains.discovery else remains.longest_grace / 2 + 1
+        # A group's server or a webhook may be back at once or after days: with each attempt the time so far doubles.
+        wait = lasted if remains.discovery or remains.failures else remains.longest_grace / 2 + 1
         return max(1.0, min(wait, 15.0))
 
     async def _finalize(self, current: Obj, lasted: float) -> float | None:

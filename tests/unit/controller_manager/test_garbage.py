@@ -81,7 +81,7 @@ def test_nothing_stays_of_a_kind_that_is_gone() -> None:
     graph.observe(things, meta("t"))
     graph.observe(things, meta("set"))
     graph.observe(PODS, meta("a", "set"))
-    assert graph.forget_kinds({things}) == {"uid-a"}
+    assert graph.forget_kind(things) == {"uid-a"}
     assert graph.vertices.keys() == {"uid-a", "uid-set"}
     assert graph.vertices["uid-set"].is_virtual, "only the apiserver knows whether it exists"
 
@@ -113,9 +113,10 @@ class World(httpx.AsyncBaseTransport):
     async def handle_async_request(self, request: httpx.Request) -> httpx.Response:
         name = request.url.path.rpartition("/")[2]
         self.asked.append((request.method, name, json.loads(request.content) if request.content else None))
+        if "/v1beta1/" in request.url.path:
+            return httpx.Response(404, json=errors.path_not_found().body())
         if request.method == "GET" and name not in self.existing:
-            error = errors.path_not_found() if "/v1beta1/" in request.url.path else errors.not_found("", "", name)
-            return httpx.Response(404, json=error.body())
+            return httpx.Response(404, json=errors.not_found("", "", name).body())
         return httpx.Response(200, json={"metadata": {"name": name, "uid": self.existing.get(name, "")}})
 
     async def look_at(self, *uids: str) -> list[tuple[str, str, Any]]:
@@ -216,7 +217,8 @@ async def test_a_version_that_was_just_switched_off_says_nothing_about_an_owner(
         world.graph.observe(SETS, meta("set"))
     if seen == "deleted":
         world.graph.forget("uid-set")
-    await world.look_at("uid-a")
+    with errors.tolerate(404):  # the runner tries again
+        await world.look_at("uid-a")
     assert [method for method, _, _ in world.asked] == asked
 
 
@@ -405,6 +407,50 @@ async def test_a_kind_that_cannot_be_listed_keeps_owners_waiting_only_once(monke
     following = await learn(world, monkeypatch, *SERVED.values())
     assert [name for _, name, _ in await world.look_at("uid-set")] == ["set"]
     await following
+
+
+async def test_an_owner_stays_while_its_orphan_cannot_be_written() -> None:
+    world = World()
+    world.graph.observe(SETS, meta("set", finalizers=[ORPHAN], deleting=True))
+    world.graph.observe("/apis/a.io/v1beta1/dbs", meta("a", "set"))
+    await world.look_at("uid-set")
+    world.clock.advance(2 * REST_SECONDS)
+    with pytest.raises(errors.StatusError):
+        await world.look_at("uid-set")
+    assert [name for _, name, _ in world.asked] == ["a"]
+
+
+async def test_dependents_stay_known_until_their_new_version_is_listed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """As while the conversion webhook is down."""
+    world, (old, new) = World(), (Resource("a.io", version, "dbs", "Db", True, ()) for version in ("v1", "v2"))
+    show(world, old.collection, meta("a", "set"), meta("deleted", "set"))
+    await (await learn(world, monkeypatch, old))
+    world.graph.observe(SETS, meta("set", finalizers=[FOREGROUND], deleting=True))
+    following = await learn(world, monkeypatch, new, old)
+    await asyncio.sleep(0)
+    world.clock.advance(RESYNC_SECONDS)
+    await following
+    assert await world.look_at("uid-set") == []
+    for one in (new, old):
+        show(world, one.collection, meta("a", "set"))
+    await (await learn(world, monkeypatch, new, old))
+    blocking = world.graph.blocking(world.graph.vertices["uid-set"])
+    assert [(one.uid, one.collection) for one in blocking] == [("uid-a", new.collection)]
+    assert list(world.collector._informers) == [new.collection]
+
+
+@pytest.mark.parametrize(("defined", "freed"), [("dbs.a.io", []), ("others.a.io", ["set"])])
+async def test_dependents_without_a_served_version_exist_as_long_as_their_definition(
+    defined: str, freed: list[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    world, dbs = World(), Resource("a.io", "v1", "dbs", "Db", True, ())
+    definitions = Resource("apiextensions.k8s.io", "v1", "customresourcedefinitions", "Definition", False, ())
+    show(world, definitions.collection, Meta(defined, uid="definition"))
+    show(world, dbs.collection, meta("a", "set"))
+    await (await learn(world, monkeypatch, definitions, dbs))
+    await (await learn(world, monkeypatch, definitions))
+    world.graph.observe(SETS, meta("set", finalizers=[FOREGROUND], deleting=True))
+    assert [name for _, name, _ in await world.look_at("uid-set")] == freed
 
 
 async def test_a_lease_goes_with_its_owner(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -134,6 +134,15 @@ async def test_a_namespace_stays_while_the_server_of_a_group_is_down() -> None:
     )
 
 
+async def test_a_kind_that_cannot_be_listed_is_tried_less_and_less_often() -> None:
+    class WithoutWebhook(Server):
+        def _namespace(self, request: httpx.Request, parts: list[str]) -> httpx.Response:
+            return httpx.Response(500) if parts[-1] == "secrets" else super()._namespace(request, parts)
+
+    emptying, deleted = controller(WithoutWebhook()), 1_798_761_600  # 2027-01-01
+    assert [await emptying.sync("x", deleted + seconds) for seconds in (0, 4, 3600)] == [1.0, 4.0, 15.0]
+
+
 async def test_what_nobody_holds_has_the_time_of_its_pods_to_go() -> None:
     server = Server(pods=[named("p", deletionGracePeriodSeconds=30)])
     server.sticky = {"pods"}

@@ -267,6 +267,17 @@ async def test_nor_does_a_custom_kind_that_cannot_be_listed(
     assert api.objects.get(f"{path}/status", api.objects[path])["status"]["used"] == {"pods": "0", **before}
 
 
+async def test_a_kind_that_is_not_served_yet_is_counted_as_often_as_others() -> None:
+    api, caches = QuotaApi(), Caches()
+    controller = ResourceQuotaController(caches.informers, api.client())
+    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/crontabs.example.com": "5"}}}
+    api.put("/api/v1/namespaces/x/resourcequotas/q", found)
+    caches.put("/api/v1/resourcequotas", found)
+    for at in ("/api", "/apis"):
+        api.put(at, {"metadata": {}, "items": []})
+    assert await controller.sync("x/q", NOW) == 30.0
+
+
 def test_a_charge_by_admission_causes_no_count() -> None:
     caches, asked = Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, None)  # type: ignore[arg-type]

@@ -27,6 +27,10 @@ def parse_boolean(text: str) -> bool:
     raise ValueError(f"{text!r} is not true or false")
 
 
+def parse_strings(text: str) -> tuple[str, ...]:
+    return tuple(part.strip() for part in text.split(",") if part.strip())
+
+
 def parse_mapping(text: str, alone: str | None = None) -> dict[str, str]:
     """`a=1,b=2`. A key without a value has the value `alone`. Raises ValueError."""
     result = {}
@@ -131,10 +135,7 @@ class FlagSet:
         self.add(Flag(name, default, help, "duration", parse_duration))
 
     def strings(self, name: str, default: Sequence[str], help: str, required: bool = False) -> None:
-        def parse(text: str) -> tuple[str, ...]:
-            return tuple(part.strip() for part in text.split(",") if part.strip())
-
-        self.add(Flag(name, tuple(default), help, "strings", parse, repeated=True, required=required))
+        self.add(Flag(name, tuple(default), help, "strings", parse_strings, repeated=True, required=required))
 
     def mapping(self, name: str, default: Mapping[str, str], help: str) -> None:
         self.add(Flag(name, dict(default), help, "key=value,…", parse_mapping, repeated=True))

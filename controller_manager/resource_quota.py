@@ -27,7 +27,6 @@ from kinds.podspec.resources import Amounts, add, amounts
 from kubeclient import discovery
 from kubeclient.agreements.devices import DEVICE_CLASSES
 from kubeclient.agreements.volumes import CLAIMS, Claim
-from kubeclient.discovery import Resource
 from kubeclient.informer import SLICE, Informer, Informers
 from kubeclient.rest import RestClient
 from kubeclient.runner import Syncer
@@ -121,7 +120,7 @@ class ResourceQuotaController(Syncer):
         hard = (stored.get("spec") or {}).get("hard") or {}
         kinds = limited_kinds(hard)
         if custom := uncounted(hard, kinds):
-            listed = [one for one in await discovery.resources(self._client) if _count_name(one) in custom]
+            listed = [one for one in await discovery.resources(self._client) if f"count/{one.group_resource}" in custom]
             kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=r.namespaced) for r in listed]
         used: Amounts = {name: quota.ZERO for name in hard}
         last, usages = last if last.spec == stored.get("spec") else _Count(), Usages()
@@ -228,12 +227,8 @@ def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
 
 def uncounted(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> set[str]:
     """The names `count/<plural>.<group>` of none of these kinds: they are about custom kinds, or about nothing."""
-    known = {_count_name(info) for info in kinds}
+    known = {f"count/{info.group_resource}" for info in kinds}
     return {name for name in hard if name.startswith("count/") and "." in name} - known
-
-
-def _count_name(one: ResourceInfo | Resource) -> str:
-    return f"count/{one.plural}.{one.group}"
 
 
 def usage_of(stored: Obj, info: ResourceInfo, item: Obj, now: float, around: quota.Around) -> Amounts:

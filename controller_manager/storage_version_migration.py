@@ -15,7 +15,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from controller_manager.conditions import set_condition, to_json
-from controller_manager.views import Condition, is_true
+from controller_manager.views import DEFINITIONS, Condition, ConditionsOnly, is_true
 from kubeclient import discovery
 from kubeclient.informer import METADATA_LIST, Informers
 from kubeclient.rest import MERGE, RestClient
@@ -23,7 +23,6 @@ from kubeclient.runner import Syncer
 from kubeclient.views import Meta
 
 MIGRATIONS = "/apis/storagemigration.k8s.io/v1/storageversionmigrations"
-DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 NEEDED = ["update", "patch", "list"]
 #: Discovery may not know a new custom resource yet.
 PATIENCE_SECONDS = 60.0
@@ -42,8 +41,7 @@ class _MigrationSpec(Struct, frozen=True):
     resource: _Resource = _Resource()
 
 
-class _Status(Struct, frozen=True):
-    conditions: list[Condition] = []
+class _Status(ConditionsOnly, frozen=True):
     resourceVersion: str = ""
 
 

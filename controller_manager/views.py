@@ -14,8 +14,9 @@ from kinds.podspec import node_matching
 from kinds.podspec.node_matching import NodeSelector, Toleration
 from kubeclient import views
 from kubeclient.agreements.devices import PodClaim, PodClaimStatus
-from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelector, LoadBalancerStatus, Meta
+from kubeclient.views import ClaimSource, EndpointConditions, Hints, LabelSelector, Meta
 
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 T = TypeVar("T")
 _NOTHING: dict[str, str] = {}
 
@@ -278,8 +279,7 @@ class ServiceSpec(Struct, frozen=True):
     loadBalancerIP: str = ""
 
 
-class ServiceStatus(Struct, frozen=True):
-    loadBalancer: LoadBalancerStatus = LoadBalancerStatus()
+class ServiceStatus(views.StatusWithBalancer, frozen=True):
     conditions: list[Condition] = []
 
 

@@ -22,10 +22,6 @@ class ServiceSpec(views.ServiceSpec, frozen=True):
     healthCheckNodePort: int = 0
 
 
-class ServiceStatus(Struct, frozen=True):
-    loadBalancer: views.LoadBalancerStatus = views.LoadBalancerStatus()
-
-
 class ServiceNotes(Struct, frozen=True):
     """The only annotation that matters here; others can be large."""
 
@@ -40,7 +36,7 @@ class ServiceMeta(BriefMeta, frozen=True):
 class Service(Struct, frozen=True):
     metadata: ServiceMeta
     spec: ServiceSpec = ServiceSpec()
-    status: ServiceStatus = ServiceStatus()
+    status: views.StatusWithBalancer = views.StatusWithBalancer()
 
 
 class ServiceCIDR(Struct, frozen=True):

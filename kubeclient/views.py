@@ -131,13 +131,26 @@ class Namespace(Struct, frozen=True):
     metadata: BriefMeta
 
 
+class TrustBundleSpec(Struct, frozen=True):
+    signerName: str = ""
+    trustBundle: str = ""
+
+
+class TrustBundle(Struct, frozen=True):
+    metadata: Meta
+    spec: TrustBundleSpec = TrustBundleSpec()
+
+
 # -- Services, their endpoints, and nodes
 
 
-class ServicePort(Struct, frozen=True):
+class NamedPort(Struct, frozen=True):
     port: int
     name: str = ""
     protocol: str = "TCP"
+
+
+class ServicePort(NamedPort, frozen=True):
     nodePort: int = 0
 
 
@@ -164,6 +177,10 @@ class BalancerAddress(Struct, frozen=True, omit_defaults=True):
 
 class LoadBalancerStatus(Struct, frozen=True):
     ingress: list[BalancerAddress] = []
+
+
+class StatusWithBalancer(Struct, frozen=True):
+    loadBalancer: LoadBalancerStatus = LoadBalancerStatus()
 
 
 class ServiceCIDRSpec(Struct, frozen=True):

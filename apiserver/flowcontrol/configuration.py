@@ -17,6 +17,7 @@ from apiserver.request.head import RequestTarget
 from component_base.distribution import Distribution
 from component_base.free_memory import empty_at_rest
 from kinds.flowcontrol.priorities import MANDATORY, built_in
+from kinds.rbac.rules import is_listed
 from kinds.resources import require
 
 #: Clients choose names and paths, so the cache must be bounded.
@@ -217,25 +218,21 @@ def _subject(subject: Mapping[str, Any], user: User) -> bool:
     return False
 
 
-def _listed(listed: Sequence[str] | None, wanted: str) -> bool:
-    return listed is not None and (wanted in listed or "*" in listed)
-
-
 def _resource_rule(rule: Mapping[str, Any], target: RequestTarget) -> bool:
     resource = f"{target.resource}/{target.subresource}" if target.subresource else target.resource
     if not (
-        _listed(rule.get("verbs"), target.verb)
-        and _listed(rule.get("resources"), resource)
-        and _listed(rule.get("apiGroups"), target.group)
+        is_listed(rule.get("verbs"), target.verb)
+        and is_listed(rule.get("resources"), resource)
+        and is_listed(rule.get("apiGroups"), target.group)
     ):
         return False
     if not target.namespace:
         return bool(rule.get("clusterScope"))
-    return _listed(rule.get("namespaces"), target.namespace)
+    return is_listed(rule.get("namespaces"), target.namespace)
 
 
 def _path_rule(rule: Mapping[str, Any], target: RequestTarget) -> bool:
-    if not _listed(rule.get("verbs"), target.verb):
+    if not is_listed(rule.get("verbs"), target.verb):
         return False
     for path in rule.get("nonResourceURLs") or ():
         prefix = path.removesuffix("*")

@@ -14,6 +14,7 @@ from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import EVERYTHING, Selector, from_label_selector
 from apiserver.catalog import Catalog
 from apiserver.ports import AdmissionRequest, Objects, Operation
+from kinds.rbac.rules import is_listed
 from kinds.resources import require
 
 if TYPE_CHECKING:
@@ -160,12 +161,8 @@ def matches(rule: Obj, asked: Asked, info: ResourceInfo) -> bool:
         return False
     named = {f"{plural}/{part}" for plural in ("*", info.plural) for part in ("*", asked.subresource)}
     return (
-        _listed(rule.get("operations"), asked.operation.value)
-        and _listed(rule.get("apiGroups"), info.group)
-        and _listed(rule.get("apiVersions"), info.version)
+        is_listed(rule.get("operations"), asked.operation.value)
+        and is_listed(rule.get("apiGroups"), info.group)
+        and is_listed(rule.get("apiVersions"), info.version)
         and any((one if "/" in one else f"{one}/") in named for one in rule.get("resources") or ())
     )
-
-
-def _listed(listed: list[str] | None, wanted: str) -> bool:
-    return listed is not None and (wanted in listed or "*" in listed)

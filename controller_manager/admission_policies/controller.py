@@ -6,7 +6,6 @@ first policy.
 """
 
 import json
-from typing import TYPE_CHECKING
 
 from apimachinery import Obj
 from apimachinery.errors import tolerate
@@ -14,10 +13,6 @@ from controller_manager.views import AnyObject
 from kubeclient.informer import Informers
 from kubeclient.rest import APPLY, RestClient
 from kubeclient.runner import Syncer
-
-if TYPE_CHECKING:
-    from apimachinery.cel.types import Type
-    from kinds.admissionregistration.expressions.openapi import SchemaTypes
 
 POLICIES = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies"
 MANAGER = "validatingadmissionpolicy-status"
@@ -48,32 +43,32 @@ class PolicyStatusController(Syncer):
         return None
 
     async def _warnings(self, policy: Obj) -> list[Obj]:
+        from apimachinery.cel.types import Type
         from controller_manager.admission_policies.checking import named_resources, warnings
         from kinds.admissionregistration.expressions.openapi import SchemaTypes
 
         known, fetched = SchemaTypes(), set[str]()
+
+        async def type_of(group: str, version: str, kind: str) -> Type | None:
+            path = f"/openapi/v3/apis/{group}/{version}" if group else f"/openapi/v3/api/{version}"
+            if path not in fetched:
+                fetched.add(path)
+                document = await self._read(path)
+                known.add((document.get("components") or {}).get("schemas") or {})
+            return known.kind(group, version, kind)
+
         kinds: dict[tuple[str, str, str], Type] = {}
         for group, version, plural in named_resources(policy):
             listed = await self._read(f"/apis/{group}/{version}" if group else f"/api/{version}")
             for kind in (one["kind"] for one in listed.get("resources") or () if one["name"] == plural):
-                what = await self._type(known, fetched, group, version, kind)
+                what = await type_of(group, version, kind)
                 if what is not None:
                     kinds[group, version, kind] = what
         param_kind, params = policy["spec"].get("paramKind"), None
         if param_kind is not None:
             group, _, version = param_kind["apiVersion"].rpartition("/")
-            params = await self._type(known, fetched, group, version, param_kind["kind"])
+            params = await type_of(group, version, param_kind["kind"])
         return warnings(policy, kinds.items(), params, known)
-
-    async def _type(
-        self, known: "SchemaTypes", fetched: set[str], group: str, version: str, kind: str
-    ) -> "Type | None":
-        path = f"/openapi/v3/apis/{group}/{version}" if group else f"/openapi/v3/api/{version}"
-        if path not in fetched:
-            fetched.add(path)
-            document = await self._read(path)
-            known.add((document.get("components") or {}).get("schemas") or {})
-        return known.kind(group, version, kind)
 
     async def _read(self, path: str) -> Obj:
         """Empty if the group does not exist."""

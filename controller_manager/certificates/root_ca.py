@@ -6,14 +6,12 @@ undone.
 import hashlib
 from collections.abc import Callable
 
-from msgspec import Struct
-
 from controller_manager.views import ConfigMap, Namespace
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Create, Delete, Patch, Plan
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
-from kubeclient.views import Meta
+from kubeclient.views import TrustBundle
 
 BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"
 SIGNER = "kubernetes.io/kube-apiserver-serving"
@@ -56,16 +54,6 @@ class RootCaPublisher(Controller):
         return Plan([[Patch(f"{path}/{NAME}", change, MERGE)]])
 
 
-class BundleSpec(Struct, frozen=True):
-    signerName: str = ""
-    trustBundle: str = ""
-
-
-class Bundle(Struct, frozen=True):
-    metadata: Meta
-    spec: BundleSpec
-
-
 class TrustBundlePublisher(Controller):
     """The bundle's name contains a hash of its content, so that another authority gets another bundle."""
 
@@ -74,7 +62,7 @@ class TrustBundlePublisher(Controller):
     def __init__(self, informers: Informers, root_ca: str) -> None:
         self._root_ca = root_ca
         self._name = f"{SIGNER.replace('/', ':')}:{hashlib.sha256(root_ca.encode()).hexdigest()[:24]}"
-        self._bundles = informers.of(BUNDLES, Bundle)
+        self._bundles = informers.of(BUNDLES, TrustBundle)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
         self._bundles.add_handler(lambda old, new: enqueue(SIGNER))

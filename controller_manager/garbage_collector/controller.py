@@ -28,7 +28,7 @@ from component_base.clock import Clock
 from component_base.tasks import first_of
 from component_base.troubles import Troubles
 from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Vertex, same_place
-from controller_manager.views import AnyObject
+from controller_manager.views import DEFINITIONS, AnyObject
 from kubeclient import discovery
 from kubeclient.events import EventRecorder, reference_to
 from kubeclient.failures import failures
@@ -45,7 +45,6 @@ RESYNC_SECONDS = 30.0
 #: The collector may hear of a change so many seconds late: it watches nearly all objects, and few changes need work.
 REST_SECONDS = 0.1
 NEEDED = frozenset({"delete", "list", "watch"})
-DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 
 
 class GarbageCollector(Syncer):

@@ -151,8 +151,7 @@ class Graph:
 
     def blocking(self, vertex: Vertex) -> list[Vertex]:
         """The dependents that block the foreground deletion of their owner."""
-        below = map(self.vertices.get, vertex.dependents)
-        return [one for one in below if one is not None and not one.is_virtual and vertex.uid in _blocked(one)]
+        return [one for one in map(self.vertices.__getitem__, vertex.dependents) if vertex.uid in _blocked(one)]
 
     def closes_a_circle(self, vertex: Vertex) -> bool:
         """Whether its dependents, or theirs, wait for it in turn."""

@@ -26,7 +26,7 @@ from controller_manager.gateway.kinds import GROUP, ROOT, Gateway, Other, Route
 from controller_manager.gateway.references import References
 from controller_manager.ingress.certificates import Pairs
 from controller_manager.ingress.controller import SECRETS, SERVICES, SHARED
-from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Namespace, Secret, Service
+from controller_manager.views import DEFINITIONS, AnyObject, ConfigMap, EndpointSlice, Namespace, Secret, Service
 from kubeclient.agreements.routes import GATEWAY_CONTROLLER, MAX_BYTES, NAMESPACE, SERVICE, TYPE, pack, size
 from kubeclient.failures import failures
 from kubeclient.informer import Informer, Informers, wait_synced
@@ -46,7 +46,6 @@ PIECES = f"/apis/discovery.k8s.io/v1/namespaces/{NAMESPACE}/endpointslices"
 #: An annotation of what is made for Gateways: a hash of what was written, then `labels:KEY` and `annotations:KEY` for
 #: each of these. Others add their own, which must stay.
 MADE = "skiff.dev/made-from"
-DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 #: How often to see whether the cluster has more of these kinds; the first one is heard of.
 LOOK_SECONDS = 60.0
 #: Statuses are written when the proxies had so long for the last change, or at least for the first of many.

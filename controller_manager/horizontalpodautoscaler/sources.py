@@ -6,7 +6,7 @@ from urllib.parse import quote
 import msgspec
 
 from apimachinery import Obj, selectors, timestamps
-from apimachinery.errors import StatusError
+from apimachinery.errors import StatusError, qualified
 from component_base import durations
 from controller_manager.horizontalpodautoscaler.replicas import Measured, Unknown
 from controller_manager.horizontalpodautoscaler.views import MetricName, Reference, milli
@@ -71,8 +71,7 @@ class Sources:
                 try:
                     found = (await self._kinds.find(group, described.kind))[0]
                 except LookupError as error:
-                    whole = f"{described.kind}.{group}" if group else described.kind
-                    problem = f"unable to map kind {whole} to resource: {error}"
+                    problem = f"unable to map kind {qualified(described.kind, group)} to resource: {error}"
                     raise Unknown(f"unable to fetch metrics from custom metrics API: {problem}") from error
                 path = f"{base}/{found.group_resource}/{quote(described.name, safe='')}/{quote(metric.name, safe='')}"
             items = await self._items(path, {"metricLabelSelector": text_of(metric)}, "custom", single=True)

@@ -23,7 +23,7 @@ from controller_manager.ingress.certificates import names
 from controller_manager.views import Secret, Service, ServicePort
 from kubeclient.agreements import nginx, routes
 from kubeclient.agreements.routes import ABSENT, MAX_BYTES, RouteBackend, RouteRule, RoutesDocument
-from kubeclient.views import LoadBalancerStatus, Meta
+from kubeclient.views import Meta, StatusWithBalancer
 
 INGRESSES = "/apis/networking.k8s.io/v1/ingresses"
 CLASSES = "/apis/networking.k8s.io/v1/ingressclasses"
@@ -73,14 +73,10 @@ class IngressSpec(Struct, frozen=True):
     tls: list[Tls] = []
 
 
-class IngressStatus(Struct, frozen=True):
-    loadBalancer: LoadBalancerStatus = LoadBalancerStatus()
-
-
 class Ingress(Struct, frozen=True):
     metadata: Meta
     spec: IngressSpec = IngressSpec()
-    status: IngressStatus = IngressStatus()
+    status: StatusWithBalancer = StatusWithBalancer()
 
 
 def class_of(ingress: Ingress) -> str:

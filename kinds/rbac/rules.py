@@ -93,6 +93,10 @@ class AccessRule:
         return "{" + ", ".join(f"{key}:{quoted_list(value)}" for key, value in fields.items() if value) + "}"
 
 
+def is_listed(listed: Sequence[str] | None, wanted: str) -> bool:
+    return listed is not None and (wanted in listed or ALL in listed)
+
+
 def path_covers(pattern: str, path: str) -> bool:
     if pattern in (ALL, path):
         return True

@@ -2,7 +2,7 @@
 
 from msgspec import Struct, field
 
-from kubeclient.views import BriefMeta, LabelSelector
+from kubeclient.views import BriefMeta, LabelSelector, NamedPort
 
 
 class IPBlock(Struct, frozen=True):
@@ -40,12 +40,6 @@ class PolicySpec(Struct, frozen=True):
 class NetworkPolicy(Struct, frozen=True):
     metadata: BriefMeta
     spec: PolicySpec = PolicySpec()
-
-
-class NamedPort(Struct, frozen=True):
-    name: str
-    port: int
-    protocol: str = "TCP"
 
 
 class PodMeta(BriefMeta, frozen=True):

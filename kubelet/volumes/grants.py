@@ -21,7 +21,7 @@ from component_base.clock import Clock
 from component_base.pki import private_pem
 from component_base.rng import system_rng
 from kubeclient.failures import failures
-from kubeclient.views import Condition
+from kubeclient.views import Condition, TrustBundle
 from kubelet.api import Api, node_path
 from kubelet.events import WARNING, Events, pod_reference
 from kubelet.objects import LateInformer, Wake
@@ -251,26 +251,16 @@ class TokenStore:
 BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"
 
 
-class _TrustBundleSpec(View, frozen=True):
-    signerName: str = ""
-    trustBundle: str = ""
-
-
-class _Bundle(View, frozen=True):
-    metadata: Metadata
-    spec: _TrustBundleSpec = _TrustBundleSpec()
-
-
 class Grants:
     def __init__(self, api: Api, clock: Clock, node: str, events: Events, changed: Wake) -> None:
         """`changed` is called with the uid of a pod whose certificate or authorities may have changed."""
         self._tokens = TokenStore(api, clock)
         self._certificates = PodCertificates(api, clock, node, events, changed)
-        self._bundles = LateInformer(api, BUNDLES, _Bundle, clock)
+        self._bundles = LateInformer(api, BUNDLES, TrustBundle, clock)
         #: The pods that use bundles.
         self._users: set[str] = set()
 
-        def on_change(old: _Bundle | None, new: _Bundle | None) -> None:
+        def on_change(old: TrustBundle | None, new: TrustBundle | None) -> None:
             for uid in list(self._users) if self._bundles.synced.is_set() else ():
                 changed(uid)
 

@@ -12,6 +12,7 @@ import httpx
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
+from component_base.flags import parse_strings
 from component_base.pki import spki_hash
 from component_base.rng import system_rng
 from kinds.parts import ages
@@ -45,7 +46,7 @@ def token_create(
     """Create a token and print the command to run on a new node."""
     layout, wanted = control_plane(state_dir)
     ttl = ttl or (shared_keys.DEFAULT_TTL if for_master else bootstrap_tokens.DEFAULT_TTL)
-    given_usages, given_groups = _words(usages), _words(groups)
+    given_usages, given_groups = parse_strings(usages), parse_strings(groups)
     seconds = seconds_of("--ttl", ttl)
     if unknown := set(given_usages) - set(bootstrap_tokens.USAGES):
         stop(f"--usages: {unknown.pop()!r} is none of {', '.join(bootstrap_tokens.USAGES)}")
@@ -146,7 +147,3 @@ def seconds_of(flag: str, text: str, code: int = 1) -> float:
         return bootstrap_tokens.parse_ttl(text)
     except ValueError as error:
         stop(f"{flag}: {error}", code)
-
-
-def _words(text: str) -> tuple[str, ...]:
-    return tuple(word.strip() for word in text.split(",") if word.strip())

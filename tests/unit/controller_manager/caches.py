@@ -29,6 +29,7 @@ from kubeclient.agreements.volumes import (
 from kubeclient.informer import Informers
 from kubeclient.plan import Action, Create, Delete, Event, Patch, Plan, Replace
 from kubeclient.rest import WatchEvent
+from kubeclient.views import TrustBundle
 from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
@@ -64,7 +65,7 @@ VIEWS: dict[str, type[Any]] = {
     history.COLLECTION: history.ControllerRevision,
     "/apis/discovery.k8s.io/v1/endpointslices": views.EndpointSlice,
     "/apis/coordination.k8s.io/v1/leases": views.Lease,
-    root_ca.BUNDLES: root_ca.Bundle,
+    root_ca.BUNDLES: TrustBundle,
     signing.POD_REQUESTS: views.CertificateSigningRequest,
     INGRESSES: Ingress,
     SERVICE_CIDRS: ServiceCIDR,

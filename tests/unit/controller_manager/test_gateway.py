@@ -16,14 +16,14 @@ from component_base.pki import CertificateAuthority
 from component_base.tasks import spawn
 from component_base.troubles import Troubles
 from controller_manager.gateway import addresses, statuses
-from controller_manager.gateway.controller import DEFINITIONS, LOOK_SECONDS, MADE, GatewayController
+from controller_manager.gateway.controller import LOOK_SECONDS, MADE, GatewayController
 from controller_manager.gateway.decision import Decision, ParentState, decide, document
 from controller_manager.gateway.kinds import ROOT, Gateway, Other, Route
 from controller_manager.gateway.listeners import intersect
 from controller_manager.gateway.references import PolicyState, References
 from controller_manager.ingress.certificates import Pairs
 from controller_manager.ingress.controller import SERVICES
-from controller_manager.views import AnyObject, ConfigMap, EndpointSlice, Secret, Service
+from controller_manager.views import DEFINITIONS, AnyObject, ConfigMap, EndpointSlice, Secret, Service
 from kube_proxy.http.tables import merged
 from kubeclient.agreements.routes import (
     HTTP_PORT,

@@ -120,8 +120,9 @@ class ResourceQuotaController(Syncer):
         hard = (stored.get("spec") or {}).get("hard") or {}
         kinds = limited_kinds(hard)
         if custom := uncounted(hard, kinds):
-            listed = [one for one in await discovery.resources(self._client) if f"count/{one.group_resource}" in custom]
-            kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=r.namespaced) for r in listed]
+            served = {f"count/{r.group_resource}": r for r in await discovery.resources(self._client) if r.namespaced}
+            named = [one for name, one in served.items() if name in custom]
+            kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=True) for r in named]
         used: Amounts = {name: quota.ZERO for name in hard}
         last, usages = last if last.spec == stored.get("spec") else _Count(), Usages()
         refusals: dict[str, StatusError] = {}
@@ -217,11 +218,10 @@ def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
     """The kinds to which a name in `hard` applies, each in one version."""
     from kinds.resources import RESOURCES  # 2 MB, which clusters without quotas save
 
-    found: dict[tuple[str, str], ResourceInfo] = {}
+    found: dict[str, ResourceInfo] = {}
     for info in RESOURCES:
-        key = (info.group, info.plural)
-        if info.namespaced and info.is_stored and any(quota.concerns(*key, name) for name in hard):
-            found.setdefault(key, info)
+        if info.namespaced and info.is_stored and any(quota.concerns(info.group, info.plural, name) for name in hard):
+            found.setdefault(info.group_resource, info)
     return list(found.values())
 
 

@@ -103,7 +103,7 @@ class DisruptionController(Controller):
             scale = await self._client.find(f"{resource.path(pod.metadata.namespace, owner.name)}/scale")
             if scale is None:
                 resource = (await self._kinds.find(group, owner.kind, anew=True))[0]
-                what = f"{resource.plural}.{group}".rstrip(".")
+                what = resource.group_resource
                 return lost if "scale" in resource.subresources else f"{what} does not implement the scale subresource"
         except LookupError:
             return f'no matches for kind "{owner.kind}" in version "{owner.apiVersion}"'

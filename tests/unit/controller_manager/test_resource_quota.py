@@ -278,6 +278,20 @@ async def test_a_kind_that_is_not_served_yet_is_counted_as_often_as_others() -> 
     assert await controller.sync("x/q", NOW) == 30.0
 
 
+async def test_objects_outside_of_all_namespaces_use_no_quota() -> None:
+    api, caches, path = QuotaApi(), Caches(), "/api/v1/namespaces/x/resourcequotas/q"
+    controller = ResourceQuotaController(caches.informers, api.client())
+    found = {"metadata": {"name": "q", "namespace": "x"}, "spec": {"hard": {"count/dbs.a.io": "5"}}}
+    api.put(path, found)
+    caches.put("/api/v1/resourcequotas", found)
+    dbs = {"resource": "dbs", "scope": "Cluster", "responseKind": {"kind": "Db"}}
+    group = {"metadata": {"name": "a.io"}, "versions": [{"version": "v1", "resources": [dbs]}]}
+    for at, items in (("/api", []), ("/apis", [group]), ("/apis/a.io/v1/dbs", [{"metadata": {"name": "a"}}])):
+        api.put(at, {"metadata": {}, "items": items})
+    await controller.sync("x/q", NOW)
+    assert api.objects[path]["status"]["used"] == {"count/dbs.a.io": "0"}
+
+
 def test_a_charge_by_admission_causes_no_count() -> None:
     caches, asked = Caches(), list[str]()
     controller = ResourceQuotaController(caches.informers, None)  # type: ignore[arg-type]

@@ -27,7 +27,6 @@ from kinds.podspec.resources import Amounts, add, amounts
 from kubeclient import discovery
 from kubeclient.agreements.devices import DEVICE_CLASSES
 from kubeclient.agreements.volumes import CLAIMS, Claim
-from kubeclient.discovery import Resource
 from kubeclient.informer import SLICE, Informer, Informers
 from kubeclient.rest import RestClient
 from kubeclient.runner import Syncer
@@ -121,8 +120,9 @@ class ResourceQuotaController(Syncer):
         hard = (stored.get("spec") or {}).get("hard") or {}
         kinds = limited_kinds(hard)
         if custom := uncounted(hard, kinds):
-            listed = [one for one in await discovery.resources(self._client) if _count_name(one) in custom]
-            kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=r.namespaced) for r in listed]
+            served = {f"count/{r.group_resource}": r for r in await discovery.resources(self._client) if r.namespaced}
+            named = [one for name, one in served.items() if name in custom]
+            kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=True) for r in named]
         used: Amounts = {name: quota.ZERO for name in hard}
         last, usages = last if last.spec == stored.get("spec") else _Count(), Usages()
         refusals: dict[str, StatusError] = {}
@@ -160,7 +160,7 @@ class ResourceQuotaController(Syncer):
             await self.sync(key, now, is_second=True)
         if is_overtaken:  # only a count without a charge in between frees the room of objects that none has seen
             raise modified("resourcequotas", "", found.metadata.name)
-        return RECOUNT_PODS_SECONDS if all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
+        return RECOUNT_PODS_SECONDS if not custom and all(info.plural == "pods" for info in kinds) else RECOUNT_SECONDS
 
     async def _give_back(self, path: str, counted: Obj, used: Amounts, freed: Amounts) -> bool:
         """Reads and writes without a count in between, which leaves admission little time to come first."""
@@ -218,22 +218,17 @@ def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
     """The kinds to which a name in `hard` applies, each in one version."""
     from kinds.resources import RESOURCES  # 2 MB, which clusters without quotas save
 
-    found: dict[tuple[str, str], ResourceInfo] = {}
+    found: dict[str, ResourceInfo] = {}
     for info in RESOURCES:
-        key = (info.group, info.plural)
-        if info.namespaced and info.is_stored and any(quota.concerns(*key, name) for name in hard):
-            found.setdefault(key, info)
+        if info.namespaced and info.is_stored and any(quota.concerns(info.group, info.plural, name) for name in hard):
+            found.setdefault(info.group_resource, info)
     return list(found.values())
 
 
 def uncounted(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> set[str]:
     """The names `count/<plural>.<group>` of none of these kinds: they are about custom kinds, or about nothing."""
-    known = {_count_name(info) for info in kinds}
+    known = {f"count/{info.group_resource}" for info in kinds}
     return {name for name in hard if name.startswith("count/") and "." in name} - known
-
-
-def _count_name(one: ResourceInfo | Resource) -> str:
-    return f"count/{one.plural}.{one.group}"
 
 
 def usage_of(stored: Obj, info: ResourceInfo, item: Obj, now: float, around: quota.Around) -> Amounts:

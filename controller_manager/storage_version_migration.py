@@ -15,7 +15,7 @@ from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
 from controller_manager.conditions import set_condition, to_json
-from controller_manager.views import Condition, is_true
+from controller_manager.views import DEFINITIONS, Condition, ConditionsOnly, is_true
 from kubeclient import discovery
 from kubeclient.informer import METADATA_LIST, Informers
 from kubeclient.rest import MERGE, RestClient
@@ -23,7 +23,6 @@ from kubeclient.runner import Syncer
 from kubeclient.views import Meta
 
 MIGRATIONS = "/apis/storagemigration.k8s.io/v1/storageversionmigrations"
-DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 NEEDED = ["update", "patch", "list"]
 #: Discovery may not know a new custom resource yet.
 PATIENCE_SECONDS = 60.0
@@ -42,8 +41,7 @@ class _MigrationSpec(Struct, frozen=True):
     resource: _Resource = _Resource()
 
 
-class _Status(Struct, frozen=True):
-    conditions: list[Condition] = []
+class _Status(ConditionsOnly, frozen=True):
     resourceVersion: str = ""
 
 
@@ -120,7 +118,8 @@ class StorageVersionMigrator(Syncer):
                     try:
                         await self._client.patch(resource.path(meta.get("namespace", ""), meta["name"]), body, MERGE)
                     except StatusError as error:
-                        if error.code in PASSING:
+                        # A 404 without details is about the version: the next round finds one that is served.
+                        if error.code in PASSING or (error.code == 404 and not error.details):
                             await self._write(one, _running(total - done, total, f": {error}"))
                             raise
                         if error.code not in {404, 409}:  # changed or deleted since

@@ -5,7 +5,6 @@ once whether it exists. So it is for references whose uid is right, but not thei
 """
 
 import re
-from collections.abc import Collection
 
 from msgspec import Struct
 
@@ -137,9 +136,9 @@ class Graph:
             self.vertices[uid] = Vertex(uid, "", vertex.meta, vertex.dependents, absent_at=path)
         return wanted
 
-    def forget_kinds(self, collections: Collection[str]) -> set[str]:
-        """Forgets all objects of kinds that are no longer served: nobody will tell that they were deleted."""
-        gone = [vertex.uid for vertex in self.vertices.values() if vertex.collection in collections]
+    def forget_kind(self, collection: str) -> set[str]:
+        """Forgets all objects of a kind that is no longer watched: nobody will tell that they were deleted."""
+        gone = [vertex.uid for vertex in self.vertices.values() if vertex.collection == collection]
         return set().union(*(self.forget(uid, is_deleted=False) for uid in gone))
 
     def _unlink(self, owner_uid: str, uid: str) -> None:
@@ -152,8 +151,7 @@ class Graph:
 
     def blocking(self, vertex: Vertex) -> list[Vertex]:
         """The dependents that block the foreground deletion of their owner."""
-        below = map(self.vertices.get, vertex.dependents)
-        return [one for one in below if one is not None and not one.is_virtual and vertex.uid in _blocked(one)]
+        return [one for one in map(self.vertices.__getitem__, vertex.dependents) if vertex.uid in _blocked(one)]
 
     def closes_a_circle(self, vertex: Vertex) -> bool:
         """Whether its dependents, or theirs, wait for it in turn."""

@@ -130,17 +130,17 @@ def _fields(story: Story) -> Iterator[Part]:
 
 async def _end(actors: Sequence[Actor], refusals: Sequence[list[str]]) -> End:
     """Returns when both clusters are at rest and agree, or do not for too long."""
-    latest, looked = time.monotonic() + RESTLESS_SECONDS, [-1, -1]
+    began, looked = time.monotonic(), [-1, -1]
     found: End = {}
     while True:
         now = time.monotonic()
-        still = [now - actor.scene.written for actor in actors]
+        still = [now - max(began, actor.scene.written) for actor in actors]  # the step may not have been heard yet
         heard = [actor.scene.heard for actor in actors]
         if heard != looked and min(still) > STILL_SECONDS:
             looked, found = heard, _differences(actors, refusals)
         if min(still) > (PATIENCE_SECONDS if found else STILL_SECONDS):
             return found
-        if now > latest:
+        if now > began + RESTLESS_SECONDS:
             break
         await asyncio.sleep(LOOK_SECONDS)
     found = _differences(actors, refusals)

@@ -49,6 +49,8 @@ _SAME = VENDORS, "kube-root-ca.crt", "default-token-"
 _LATE = {"FailedResourceClaimCreation", "RegisteredNode", "RemovingNode", "Scheduled"}
 #: Lists whose order means nothing.
 _UNORDERED = {"addresses", "endpoints", "notReadyAddresses", "secrets", "taints", "volumesAttached", "volumesInUse"}
+#: The two clusters write fields in different orders.
+_encoded = msgspec.json.Encoder(order="sorted").encode
 
 
 class StoryNames:
@@ -104,7 +106,7 @@ class StoryNames:
         """Sorts equal objects of two clusters alike: full nodes and their pods first, what is being deleted last."""
         node = (obj.get("spec") or {}).get("nodeName") or obj["metadata"]["name"]
         ending = "deletionTimestamp" in obj["metadata"]
-        return ending, -len(self._on(node)), msgspec.json.encode(self.normal(obj), order="sorted"), node
+        return ending, -len(self._on(node)), _encoded(self.normal(obj)), node
 
     def state(self) -> State:
         groups = defaultdict(list)
@@ -122,10 +124,7 @@ class StoryNames:
             elif not obj["metadata"]["name"].startswith(_SAME):
                 groups[kind, self.text(obj["metadata"]["name"])].append(self.normal(obj))
         found: State = {
-            key: items[0]
-            if len(items) == 1
-            else sorted(items, key=lambda item: msgspec.json.encode(item, order="sorted"))
-            for key, items in groups.items()
+            key: items[0] if len(items) == 1 else sorted(items, key=_encoded) for key, items in groups.items()
         }
         for key, several in events.items():
             times = sum((one.get("series") or one).get("count") or 1 for one in several)
@@ -172,7 +171,7 @@ def _essential(value: Any, name: str = "") -> Any:
         return {key: item for key, item in parts if item or key != "annotations"}
     if isinstance(value, list):
         items = [_essential(item) for item in value]
-        return sorted(items, key=msgspec.json.encode) if name in _UNORDERED else items
+        return sorted(items, key=_encoded) if name in _UNORDERED else items
     return value
 
 

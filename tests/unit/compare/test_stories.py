@@ -8,6 +8,7 @@ from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from itertools import count
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
@@ -163,3 +164,13 @@ async def test_what_a_watch_has_missed_is_read_from_a_list() -> None:
     await asyncio.wait_for(resumed.wait(), SECONDS)
     following.cancel()
     assert stage.scenes["story-00001"].of_kind("Pod") == [{"apiVersion": "v1", "kind": "Pod", **one} for one in now]
+
+
+async def test_a_step_has_not_ended_before_its_first_change_can_be_heard(monkeypatch: pytest.MonkeyPatch) -> None:
+    actors = [Actor(Stage(cast(Any, None)), "story-00001") for _ in range(2)]
+    monkeypatch.setattr(run, "time", SimpleNamespace(monotonic=count(1000).__next__))
+    monkeypatch.setattr("compare.stories.stage.time", SimpleNamespace(monotonic=lambda: 1000))
+    monkeypatch.setattr(run, "LOOK_SECONDS", 0)
+    late = {"metadata": {"name": "a", "uid": "a"}}
+    asyncio.get_running_loop().call_soon(actors[0].scene.hear, "Secret", "ADDED", late)
+    assert list(await run._end(actors, [[], []])) == [("Secret a", "Secret")]

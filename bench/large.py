@@ -12,6 +12,7 @@ takes its time, too, and the table says how long all would have taken there (as 
 
 import argparse
 import asyncio
+import gc
 import itertools
 import time
 from collections import defaultdict, deque
@@ -246,6 +247,8 @@ def main() -> None:
     parser.add_argument("--quiet", action="store_true", help="nothing changes but the nodes' Leases")
     parser.add_argument("--upstream", type=Path, help="folder of upstream's programs, to measure these beside ours")
     given = parser.parse_args()
+    # With 5000 nodes, each collection here would stop all of them for a second, and count as the server's time.
+    gc.disable()
     for nodes, upstream in itertools.product(given.nodes, (None, given.upstream) if given.upstream else (None,)):
         # Or nodes that renew their Leases late are given up, with all their pods.
         patience = f"--node-monitor-grace-period={50 * given.slower}s"
@@ -255,3 +258,4 @@ def main() -> None:
             who = f"{nodes} nodes, {'upstream' if upstream else 'ours'}"
             print(f"\n{who:27}rate      median        99 %     longest;  CPU and memory of services", flush=True)
             print(*uvloop.run(measure(plane, nodes, given)), sep="\n", flush=True)
+        gc.collect()

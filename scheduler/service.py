@@ -56,6 +56,8 @@ FEW_PODS = 32
 #: time, and is not woken for every single one. Reports and evictions have their own limits, and hold up no decision.
 MAX_WRITING = 32
 BATCH = 16
+#: While answers are slow, it takes more to bind so many pods in a second. Upstream's large clusters start a hundred.
+LEAST_RATE, MAX_WRITING_SLOWLY = 150, 128
 #: How long decisions may keep other tasks waiting.
 TURN_SECONDS = 0.005
 
@@ -98,6 +100,8 @@ class SchedulerService:
         self._writing = 0
         self._room = asyncio.Event()
         self._room.set()
+        #: How many may be: the moving average of what LEAST_RATE needs (Little's law).
+        self._window = float(MAX_WRITING)
         self._namespaces: Informer[Namespace] = informers.of("/api/v1/namespaces", Namespace)
         self._namespaces.add_handler(self.on_namespace)
         self._budgets = informers.of("/apis/policy/v1/poddisruptionbudgets", Budget)
@@ -217,7 +221,7 @@ class SchedulerService:
     async def _decide_some(self) -> bool:
         """Decides pods until many are being written, or others have waited long. Returns whether more may be ready."""
         until = self._clock.monotonic() + TURN_SECONDS
-        while self._writing < MAX_WRITING:
+        while self._writing < round(self._window):
             now = self._clock.monotonic()
             if now > until:
                 return True
@@ -230,7 +234,7 @@ class SchedulerService:
 
     def _written(self) -> None:
         self._writing -= 1
-        if self._writing <= MAX_WRITING - BATCH:
+        if self._writing <= self._window - BATCH:
             self._room.set()
 
     async def schedule(self, waiting: Waiting) -> None:
@@ -359,8 +363,11 @@ class SchedulerService:
             if bindings:
                 await self._until_bound(pod, await self._cluster.bind_volumes(bindings, node), node)
             step = 'running Bind plugin "DefaultBinder"'
+            sent = self._clock.monotonic()
             if not await self._extenders.bind(pod.pod, node):
                 await self._cluster.bind(pod.pod, node)
+            needed = min(max(MAX_WRITING, LEAST_RATE * (self._clock.monotonic() - sent)), MAX_WRITING_SLOWLY)
+            self._window += (needed - self._window) / self._window
         except Exception as error:  # noqa: BLE001 - the room of a pod whose binding fails must be free again
             if not isinstance(error, failures(ValueError)):
                 self._troubles.note(pod.key)

@@ -325,6 +325,23 @@ def slow_down(world: World, monkeypatch: pytest.MonkeyPatch, method: str) -> tup
     return answers, begun
 
 
+@pytest.mark.parametrize(("seconds", "at_once"), [(0.01, 32), (0.5, 75), (30.0, 128)])
+async def test_slow_answers_are_made_up_for_by_more_bindings_at_once(
+    world: World, monkeypatch: pytest.MonkeyPatch, seconds: float, at_once: int
+) -> None:
+    """With 32 at a time, an apiserver that took half a second could not keep up with 100 new pods in a second."""
+    answers, begun = slow_down(world, monkeypatch, "bind")
+    world.add_nodes(*"abcdefghij")
+    for number in range(1000):
+        world.service.on_pod(None, make_pod(f"p{number}", cpu="1m"))
+    for _ in range(7):
+        await world.settle(seconds)
+        answers.set()
+        answers.clear()
+    await world.settle()
+    assert len(begun) - len(world.cluster.bound) == at_once
+
+
 async def test_decisions_go_on_while_reports_are_slow(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     answers, begun = slow_down(world, monkeypatch, "mark_unschedulable")
     world.add_nodes("a", cpu="1")

@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import os
+import socket
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -36,6 +37,13 @@ def memory_file(content: bytes = b"") -> int:
         descriptor = _call("memfd_create", b"skiff", 1)  # MFD_CLOEXEC
     os.write(descriptor, content)
     return descriptor
+
+
+def connected(address: str) -> socket.socket:
+    """A unix socket, also to an abstract address, which uvloop refuses. Raises OSError, also if the backlog is full."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as made:
+        made.connect(address)
+        return made.dup()
 
 
 def process_descriptor(pid: int) -> int:

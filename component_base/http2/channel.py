@@ -16,7 +16,7 @@ from urllib.parse import unquote
 
 from google.protobuf.descriptor import ServiceDescriptor
 
-from component_base import rpc
+from component_base import linux, rpc
 from component_base.deadlines import Deadlines
 from component_base.http2 import headers as hpack
 from component_base.http2.connection import (
@@ -405,7 +405,8 @@ class Http2Channel:
         loop = asyncio.get_running_loop()
         if self._target.startswith("unix:"):
             path = self._target.removeprefix("unix:").removeprefix("//")
-            _, made = await loop.create_unix_connection(self._protocol, path)
+            path = f"\0{path[2:]}" if path.startswith("/@") else path  # abstract, as key management plugins may have it
+            _, made = await loop.create_unix_connection(self._protocol, sock=linux.connected(path))
             return made
         host, _, port = self._target.rpartition(":")
         host = host.strip("[]")

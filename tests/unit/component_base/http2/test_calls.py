@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import uuid
 import weakref
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import aclosing, asynccontextmanager, suppress
@@ -341,6 +342,23 @@ async def test_whoever_cannot_connect_learns_that_nothing_was_sent(
                 await ends.put(b"k")
 
     await asyncio.gather(*(insist() for _ in range(3)))
+
+
+async def test_an_abstract_socket_is_reached_from_the_loop_of_services() -> None:
+    name, handler = uuid.uuid4(), Handler()
+    host = hosted(GrpcHost, handler)
+    host.add_listener(f"unix-abstract:{name}")
+    await host.start()
+
+    async def ask() -> None:
+        channel = Http2Channel(f"unix:///@{name}")
+        assert await Ends(channel, handler).put(b"k", b"v") == b"v"
+        await channel.close()
+
+    try:
+        await asyncio.to_thread(uvloop.run, ask())
+    finally:
+        await host.stop(0)
 
 
 async def test_a_connection_is_made_again_after_the_host_was_restarted(tmp_path: Path) -> None:

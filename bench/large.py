@@ -28,9 +28,10 @@ import uvloop
 from bench.applications import MAPS, PODS, config_map
 from bench.controllers import POD, SERVICES
 from bench.cores import confine
-from bench.lean_http import LeanConnection, opened, send, share_out
+from bench.lean_http import LeanConnection, opened, send
 from bench.plane import Plane, started
 from bench.played import followed, make_namespace, make_nodes, now
+from component_base.tasks import for_each
 from kubeclient.rest import MERGE, RestClient
 from solo.fates import Pod
 
@@ -173,7 +174,7 @@ async def lasting(load: Load, client: RestClient, nodes: int, each: int) -> None
     for number in range(-(-nodes // NODES_FOR_A_NAMESPACE) if each else 0):
         await make_namespace(client, f"lasting-{number}")
 
-    async def create(_: int, number: int) -> None:
+    async def create(number: int) -> None:
         node = number % nodes
         path = f"/api/v1/namespaces/lasting-{node // NODES_FOR_A_NAMESPACE}/pods"
         pod = {"metadata": {"name": f"p-{number}"}, "spec": {**POD, "nodeName": f"n{node}"}}
@@ -181,7 +182,7 @@ async def lasting(load: Load, client: RestClient, nodes: int, each: int) -> None
         if number and number % 10_000 == 0:
             print(f"({number} of {nodes * each} lasting pods, {load.running} running)", flush=True)
 
-    await share_out(range(CONNECTIONS // 4), range(nodes * each), create)
+    await for_each(range(nodes * each), create, CONNECTIONS // 4)
     for _ in itertools.takewhile(lambda _: load.running < nodes * each, itertools.count()):
         await asyncio.sleep(0.1)
 

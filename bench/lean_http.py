@@ -7,14 +7,15 @@ would measure httpx instead. Only answers with a Content-Length or in chunks are
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 from apimachinery.decode import JSON, PROTOBUF
+from component_base.tasks import for_each
 from kubeclient.kubeconfig import KubeConfig
 
 
@@ -87,8 +88,6 @@ class LeanConnection:
 
 
 Request = Callable[[LeanConnection, int], bytes]
-W = TypeVar("W")
-T = TypeVar("T")
 
 
 async def rate(config: KubeConfig, connections: int, count: int, request: Request) -> float:
@@ -111,15 +110,11 @@ async def opened(config: KubeConfig, count: int) -> AsyncIterator[list[LeanConne
 
 
 async def send(connections: Sequence[LeanConnection], count: int, request: Request) -> None:
-    await share_out(connections, range(count), lambda one, number: one.exchange(request(one, number)))
+    free = list(connections)
 
+    async def exchange(number: int) -> None:
+        one = free.pop()
+        await one.exchange(request(one, number))
+        free.append(one)
 
-async def share_out(workers: Iterable[W], items: Iterable[T], work: Callable[[W, T], Awaitable[object]]) -> None:
-    """Each worker takes the next item when it has done its last one."""
-    left = iter(items)
-
-    async def run(worker: W) -> None:
-        for item in left:
-            await work(worker, item)
-
-    await asyncio.gather(*map(run, workers))
+    await for_each(range(count), exchange, len(free))

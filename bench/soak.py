@@ -5,13 +5,13 @@ controllers do, and deletes all of it.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable
 
 from apimachinery.errors import StatusError
 from bench import applications
 from bench.applications import MAPS, PODS, config_map, pod
-from bench.lean_http import share_out
 from bench.played import AMOUNTS, SENDERS, until_served
+from component_base.tasks import for_each
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import MERGE, RestClient
 
@@ -52,8 +52,8 @@ async def work(client: RestClient, size: int) -> None:
     await asyncio.gather(*watches, return_exceptions=True)
 
 
-async def each(names: Iterable[str], work: Callable[[str], Awaitable[object]]) -> None:
-    await share_out([work] * SENDERS, names, patiently)
+async def each(names: list[str], work: Callable[[str], Awaitable[object]]) -> None:
+    await for_each(names, lambda name: patiently(work, name), SENDERS)
 
 
 async def patiently(work: Callable[[str], Awaitable[object]], name: str) -> None:

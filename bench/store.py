@@ -21,9 +21,9 @@ from pathlib import Path
 
 import uvloop
 
-from bench.lean_http import share_out
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import RpcError
+from component_base.tasks import for_each
 from skiff_pb.etcd import rpc_pb2
 from tests.integration.etcd_raft.processes import KV, MAINTENANCE, MemberProcess
 
@@ -51,6 +51,9 @@ class Store:
             flags = [word for word in member.arguments(cluster) if word.startswith("--")]
             with (member.folder / f"{member.name}.log").open("ab") as log:
                 member.process = subprocess.Popen([*self._program, *flags], stdout=log, stderr=log)
+
+    async def put(self, number: int) -> None:
+        await put(self.channels[number % len(self.channels)], number)
 
     async def ready(self) -> None:
         """Four connections, spread over the members."""
@@ -203,7 +206,7 @@ async def measure_upkeep(stores: Sequence[Store], keys: int) -> None:
     memory, restart, idle = [], [], []
     for store in stores:
         before = store.resident_megabytes()
-        await share_out(store.channels * 25, range(keys), put)
+        await for_each(range(keys), store.put, 25 * len(store.channels))
         memory.append((store.resident_megabytes() - before) / keys * 1_000_000)
         syncs = store.syncs()
         await asyncio.sleep(IDLE_SECONDS)

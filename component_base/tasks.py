@@ -7,8 +7,9 @@ import asyncio
 import logging
 import resource
 import signal
-from collections.abc import Awaitable, Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
+from itertools import takewhile
 from typing import Any, TypeVar
 
 from component_base.clock import Clock, SystemClock
@@ -19,6 +20,7 @@ from component_base.vitals import watch_steps
 
 log = logging.getLogger(__name__)
 
+Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 _running: set[asyncio.Task[Any]] = set()
@@ -79,13 +81,12 @@ def new_loop() -> asyncio.AbstractEventLoop:
     return asyncio.new_event_loop()
 
 
-async def first_of(*work: Awaitable[Any]) -> None:
-    """Returns when one of `work` has ended, or raises its error; the others are cancelled."""
+async def first_of(*work: Awaitable[Any]) -> Any:
+    """Returns the result of the first of `work` that ends, or raises its error; the others are cancelled."""
     tasks = [asyncio.ensure_future(item) for item in work]
     try:
         done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-        for task in done:
-            task.result()
+        return [task.result() for task in tasks if task in done][0]  # noqa: RUF015 - an error of any is raised
     finally:
         for task in tasks:
             task.cancel()
@@ -97,6 +98,22 @@ async def all_of(*work: Awaitable[Any]) -> None:
     errors = [one for one in await asyncio.gather(*work, return_exceptions=True) if isinstance(one, BaseException)]
     for further in errors[1:]:
         log.warning("besides another failure: %s", further)
+    if errors:
+        raise errors[0]
+
+
+async def for_each(items: Sequence[Item], work: Callable[[Item], Awaitable[object]], at_once: int) -> None:
+    """After a failure no further item is begun. The first error is raised when those under way have ended."""
+    waiting, errors = iter(items), list[Exception]()
+
+    async def take_turns() -> None:
+        try:
+            for item in takewhile(lambda _: not errors, waiting):
+                await work(item)
+        except Exception as error:  # noqa: BLE001 - it is raised below
+            errors.append(error)
+
+    await asyncio.gather(*(take_turns() for _ in items[:at_once]))
     if errors:
         raise errors[0]
 

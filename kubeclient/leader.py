@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from apimachinery import timestamps
-from apimachinery.errors import StatusError
+from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
 from component_base.rng import Rng, system_rng
 from component_base.tasks import first_of
@@ -69,18 +69,13 @@ class LeaderElector:
         self._rng = rng or system_rng()
         self._seen: dict[str, Any] = {}
         self._seen_at = float("-inf")
-        self.is_leader = False
 
     async def run(self, lead: Callable[[], Awaitable[None]]) -> None:
         """Waits until this process leads, then runs `lead` while the lease is renewed. Raises LeadershipLost."""
         while not await self._try():
             await self._clock.sleep(self._timing.retry * (1 + 0.2 * self._rng.random()))
-        self.is_leader = True
         log.info("%s leads: it holds lease %s/%s", self._identity, self._namespace, self._name)
-        try:
-            await first_of(lead(), self._renew())
-        finally:
-            self.is_leader = False
+        await first_of(lead(), self._renew())
 
     async def release(self) -> None:
         """Gives up the lease, so that the next leader need not wait until it expires. Errors are ignored, and an
@@ -105,7 +100,8 @@ class LeaderElector:
             # All parts of a host, whose clocks agree, renew at the same moments, so that their Leases share a sync.
             await clock.sleep(timing.retry - clock.monotonic() % timing.retry)
             until = clock.monotonic() + timing.renew
-            while not await self._try_within(until - clock.monotonic()):
+            # An attempt that takes longer has failed, since another process may take the lease meanwhile.
+            while not await first_of(self._try(), clock.sleep(until - clock.monotonic())):
                 # Whether another process has the lease; unknown after a conflict, as somebody may have annotated it.
                 late = clock.monotonic() + self._timing.retry >= until
                 if (bool(self._seen) and not self._holds()) or (late and not self._is_alone()):
@@ -113,33 +109,21 @@ class LeaderElector:
                 until = clock.monotonic() + timing.renew if late else until
                 await clock.sleep(self._timing.retry)
 
-    async def _try_within(self, seconds: float) -> bool:
-        """An attempt that takes longer has failed, since another process may take the lease meanwhile."""
-        attempt = asyncio.ensure_future(self._try())
-        limit = asyncio.ensure_future(self._clock.sleep(seconds))
-        try:
-            await asyncio.wait([attempt, limit], return_when=asyncio.FIRST_COMPLETED)
-            return attempt.done() and attempt.result()
-        finally:
-            attempt.cancel()
-            limit.cancel()
-
     def _holds(self) -> bool:
         return (self._seen.get("spec") or {}).get("holderIdentity") == self._identity
 
     async def _try(self) -> bool:
         """Tries once to take or renew the lease; False if another process has it or the apiserver does not answer."""
         try:
-            if not self._seen or not self._holds():
-                self._observe(await self._client.get(self._path))
-            return await self._update()
-        except StatusError as error:
-            if error.code == 404:
-                return await self._create()
-            if error.code == 409:
-                self._seen = {}
-            log.debug("lease %s: %s", self._name, error)
+            with tolerate(404):
+                if not self._holds():
+                    self._observe(await self._client.get(self._path))
+                return await self._update()
+            await self._create()
+            return True
         except failures() as error:
+            if isinstance(error, StatusError) and error.code == 409:
+                self._seen = {}
             log.debug("lease %s: %s", self._name, str(error) or type(error).__name__)
         return False
 
@@ -170,16 +154,11 @@ class LeaderElector:
             "leaseTransitions": int(spec.get("leaseTransitions") or 0) + (1 if taken else 0),
         }
 
-    async def _create(self) -> bool:
+    async def _create(self) -> None:
         lease = {
             "apiVersion": "coordination.k8s.io/v1",
             "kind": "Lease",
             "metadata": {"name": self._name, "namespace": self._namespace},
             "spec": self._renewed({"holderIdentity": self._identity}, self._timing),
         }
-        try:
-            self._observe(await self._client.create(self._collection, lease))
-        except failures() as error:
-            log.debug("lease %s cannot be made: %s", self._name, str(error) or type(error).__name__)
-            return False
-        return True
+        self._observe(await self._client.create(self._collection, lease))

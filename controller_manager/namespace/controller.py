@@ -5,7 +5,6 @@ again; a namespace that waits for a finalizer, perhaps for weeks, costs next to 
 kinds are looked at, and read from discovery anew, since further ones may have appeared.
 """
 
-import asyncio
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
@@ -13,6 +12,7 @@ import msgspec
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
+from component_base.tasks import for_each
 from controller_manager.views import AnyObject, Listed, Namespace
 from kubeclient import discovery
 from kubeclient.discovery import Resource
@@ -116,23 +116,21 @@ class NamespaceController(Syncer):
         return remains
 
     async def _empty_kinds(self, key: str, kinds: Sequence[Resource], remains: Remains) -> Remains:
-        limit = asyncio.Semaphore(AT_ONCE)
-        await asyncio.gather(*(self._empty_kind(key, r, remains, limit) for r in kinds))
+        await for_each(kinds, lambda kind: self._empty_kind(key, kind, remains), AT_ONCE)
         return remains
 
-    async def _empty_kind(self, key: str, resource: Resource, remains: Remains, limit: asyncio.Semaphore) -> None:
-        async with limit:
-            try:
-                items = await self._list(key, resource)
-                if not items:
-                    return
-                await self._delete(key, resource, items)
-                items = await self._list(key, resource)
-            except StatusError as error:
-                if error.code not in (404, 405):
-                    remains.failures.append(str(error))
-                    remains.kinds.append(resource)
+    async def _empty_kind(self, key: str, resource: Resource, remains: Remains) -> None:
+        try:
+            items = await self._list(key, resource)
+            if not items:
                 return
+            await self._delete(key, resource, items)
+            items = await self._list(key, resource)
+        except StatusError as error:
+            if error.code not in (404, 405):
+                remains.failures.append(str(error))
+                remains.kinds.append(resource)
+            return
         if items:
             remains.kinds.append(resource)
             name = f"{resource.plural}.{resource.group}"

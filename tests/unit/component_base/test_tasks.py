@@ -9,7 +9,7 @@ import threading
 
 import pytest
 
-from component_base.tasks import clock_changed, keep_up, to_thread_to_the_end
+from component_base.tasks import clock_changed, for_each, keep_up, to_thread_to_the_end
 from tests.manual_clock import ManualClock
 
 
@@ -89,3 +89,18 @@ async def test_a_clock_that_was_set_is_noticed(seconds: float) -> None:
     clock.set(clock.now() + seconds)
     clock.advance(60)
     await asyncio.wait_for(noticing, 10)
+
+
+async def test_a_failure_lets_begun_items_end_and_begins_no_others() -> None:
+    done: list[int] = []
+
+    async def work(number: int) -> None:
+        for _ in range(20 if number == 0 else 1):
+            await asyncio.sleep(0)
+        if number == 3:
+            raise OSError("refused")
+        done.append(number)
+
+    with pytest.raises(OSError, match="refused"):
+        await for_each(range(10), work, 2)
+    assert done == [1, 2, 0], "a slow one keeps no other waiting"

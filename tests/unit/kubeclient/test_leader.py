@@ -11,8 +11,19 @@ from tests.manual_clock import ManualClock
 from tests.unit.kubeclient.memory_api import MemoryApi
 
 
-def elector(api: MemoryApi, clock: ManualClock, who: str) -> LeaderElector:
-    return LeaderElector(api.client(), "kube-system", "scheduler", who, clock, rng=seeded(1))
+class Candidate(LeaderElector):
+    is_leader = False
+
+    async def lead(self) -> None:
+        self.is_leader = True
+        try:
+            await asyncio.Event().wait()
+        finally:
+            self.is_leader = False
+
+
+def elector(api: MemoryApi, clock: ManualClock, who: str) -> Candidate:
+    return Candidate(api.client(), "kube-system", "scheduler", who, clock, rng=seeded(1))
 
 
 async def settle() -> None:
@@ -27,16 +38,12 @@ async def advance(clock: ManualClock, seconds: float) -> None:
     await settle()
 
 
-async def for_ever() -> None:
-    await asyncio.Event().wait()
-
-
 async def test_one_leads_and_the_next_follows_when_it_vanishes() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     first, second = elector(api, clock, "a"), elector(api, clock, "b")
-    one = asyncio.ensure_future(first.run(for_ever))
+    one = asyncio.ensure_future(first.run(first.lead))
     await advance(clock, 1)
-    two = asyncio.ensure_future(second.run(for_ever))
+    two = asyncio.ensure_future(second.run(second.lead))
     await advance(clock, 60)
     assert (first.is_leader, second.is_leader) == (True, False)
     one.cancel()
@@ -51,7 +58,7 @@ async def test_one_leads_and_the_next_follows_when_it_vanishes() -> None:
 async def test_a_leader_that_cannot_renew_stops() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     leader = elector(api, clock, "a")
-    task = asyncio.ensure_future(leader.run(for_ever))
+    task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 5)
     assert leader.is_leader
     api.refuse = [service_unavailable("down") for _ in range(100)]
@@ -63,8 +70,8 @@ async def test_a_leader_that_cannot_renew_stops() -> None:
 async def test_one_refused_renewal_costs_nobody_the_lead() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     rare = Timing(lease=15.0, renew=10.0, retry=5.0)
-    leader = LeaderElector(api.client(), "kube-system", "scheduler", "a", clock, rare, seeded(1))
-    task = asyncio.ensure_future(leader.run(for_ever))
+    leader = Candidate(api.client(), "kube-system", "scheduler", "a", clock, rare, seeded(1))
+    task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 2)
     api.refuse = [service_unavailable("down")]
     await advance(clock, 30)
@@ -79,12 +86,12 @@ async def test_one_refused_renewal_costs_nobody_the_lead() -> None:
 async def test_a_leader_whose_renewal_hangs_stops_before_the_next_one_leads() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     first, second = elector(api, clock, "a"), elector(api, clock, "b")
-    one = asyncio.ensure_future(first.run(for_ever))
+    one = asyncio.ensure_future(first.run(first.lead))
     await advance(clock, 3)
     api.hangs = True  # only for the first one: its connection is dead, but it gets no error
     await advance(clock, 2)
     api.hangs = False
-    two = asyncio.ensure_future(second.run(for_ever))
+    two = asyncio.ensure_future(second.run(second.lead))
     led = []
     for _ in range(20):
         await advance(clock, 1)
@@ -100,7 +107,7 @@ async def test_a_leader_whose_renewal_hangs_stops_before_the_next_one_leads() ->
 async def test_whoever_annotates_the_lease_takes_nothing() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     leader = elector(api, clock, "a")
-    task = asyncio.ensure_future(leader.run(for_ever))
+    task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 5)
     path, lease = next(iter(api.objects.items()))
     api.put(path, {**lease, "metadata": {**lease["metadata"], "annotations": {"a": "b"}}})
@@ -114,12 +121,12 @@ async def test_whoever_annotates_the_lease_takes_nothing() -> None:
 async def test_a_released_lease_is_taken_at_once() -> None:
     api, clock = MemoryApi(), ManualClock(1000.0)
     first, second = elector(api, clock, "a"), elector(api, clock, "b")
-    one = asyncio.ensure_future(first.run(for_ever))
+    one = asyncio.ensure_future(first.run(first.lead))
     await advance(clock, 3)
     one.cancel()
     await asyncio.gather(one, return_exceptions=True)
     await first.release()
-    two = asyncio.ensure_future(second.run(for_ever))
+    two = asyncio.ensure_future(second.run(second.lead))
     await advance(clock, 3)
     assert second.is_leader
     two.cancel()
@@ -128,10 +135,8 @@ async def test_a_released_lease_is_taken_at_once() -> None:
 
 async def test_a_host_that_is_alone_renews_less_often() -> None:
     api, clock, others = MemoryApi(), ManualClock(1000.0), [0]
-    leader = LeaderElector(
-        api.client(), "kube-system", "s", "a", clock, Timing(15, 10, 5), is_alone=lambda: not others[0]
-    )
-    task = asyncio.ensure_future(leader.run(for_ever))
+    leader = Candidate(api.client(), "kube-system", "s", "a", clock, Timing(15, 10, 5), is_alone=lambda: not others[0])
+    task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 12)
 
     async def renewed(seconds: int) -> tuple[int, int]:
@@ -165,8 +170,8 @@ async def test_after_a_pause_of_its_host_a_leader_that_is_alone_renews_again(mon
         return await replace(path, body)
 
     monkeypatch.setattr(client, "replace", slow)
-    leader = LeaderElector(client, "kube-system", "s", "a", clock, Timing(15, 10, 5), is_alone=lambda: True)
-    task = asyncio.ensure_future(leader.run(for_ever))
+    leader = Candidate(client, "kube-system", "s", "a", clock, Timing(15, 10, 5), is_alone=lambda: True)
+    task = asyncio.ensure_future(leader.run(leader.lead))
     await advance(clock, 12)
     api.refuse = [service_unavailable("busy")]
     while api.refuse:

@@ -18,7 +18,7 @@ from controller_manager.views import Lease, Node, Pod, Taint, by_node, condition
 from kubeclient.events import reference_to
 from kubeclient.failures import SuppressFailures
 from kubeclient.informer import Informers
-from kubeclient.plan import NOTHING, Action, Batches, Event, Patch, Plan
+from kubeclient.plan import NOTHING, Action, Batches, Event, Patch, Plan, soonest
 from kubeclient.rest import MERGE, STRATEGIC, RestClient
 from kubeclient.runner import Controller
 
@@ -51,6 +51,7 @@ class NodeLifecycleController(Controller):
         self._pods = informers.of("/api/v1/pods", Pod)
         self._pods.add_index("node", by_node)
         self._heard: dict[str, Heard] = {}
+        self._worked_at = self._busy_since = clock.monotonic()
         #: Node -> the reference for its events.
         self._registered: dict[str, dict[str, Any]] = {}
 
@@ -77,15 +78,12 @@ class NodeLifecycleController(Controller):
             lease = new or old
             if lease is None or lease.metadata.namespace != LEASES:
                 return
-            name = lease.metadata.name
+            name, node = lease.metadata.name, self._nodes.get(lease.metadata.name)
             if new is None:
-                if self._nodes.get(name) is None:
+                if node is None:
                     self._heard.pop(name, None)  # its kubelet has renewed it after the node was gone
-                return
-            if self._is_renewed(name, new.spec.renewTime):
-                node = self._nodes.get(name)
-                if node is not None and node.is_silent:
-                    enqueue(name)
+            elif self._is_renewed(name, new.spec.renewTime) and node is not None and node.is_silent:
+                enqueue(name)
 
         self._leases.add_handler(on_lease)
 
@@ -99,11 +97,15 @@ class NodeLifecycleController(Controller):
         return True
 
     async def prepare(self, key: str) -> None:
-        node = self._nodes.get(key)
+        node, now = self._nodes.get(key), self._clock.monotonic()
+        if now - self._worked_at > self._grace / 2:
+            self._busy_since = now
+        self._worked_at = now
         if self._client is None or node is None or node.is_silent or (left := self._time_left(node)) > 0:
             return
-        if left < -self._grace / 2:  # it is noticed so late if this process was paused, and nodes may have been, too
-            self._heard[key].at = self._clock.monotonic()
+        # Unless it waited behind others, it is noticed so late if this process was paused. Nodes may have been, too.
+        if now + left < self._busy_since - self._grace / 2:
+            self._heard[key].at = now
             return
         with SuppressFailures():  # without an answer, what is known counts
             lease = await self._client.get(f"/apis/coordination.k8s.io/v1/namespaces/{LEASES}/leases/{key}")
@@ -150,8 +152,7 @@ class NodeLifecycleController(Controller):
         pods = self._unready_pods(key, now) if is_lost else []
         # A silent node needs no timer: a sign of life enqueues it again.
         again = left + 0.1 if left > 0 else None
-        look_again = min((s for s in (wait, again) if s), default=None)
-        return Plan([[action] for action in batch], look_again, apart=pods)
+        return Plan([[action] for action in batch], soonest(wait or None, again), apart=pods)
 
     def _may_evict(self, node: Node, taints: Sequence[Taint]) -> float | None:
         """0 if the node may get the taints that evict its pods; seconds to wait; None if the time is unknown."""

@@ -152,6 +152,18 @@ async def test_after_a_pause_of_the_controller_nodes_get_the_time_to_report_agai
     assert patches(life.plan()), "it is lost"
 
 
+async def test_a_long_wait_behind_other_nodes_is_no_pause() -> None:
+    life = Life()
+    life.controller._client = MemoryApi().client()
+    life.plan()
+    life.caches.clock.advance(50)
+    for number in range(60):
+        await life.controller.prepare(f"other{number}")
+        life.caches.clock.advance(1)
+    await life.controller.prepare("n1")
+    assert patches(life.plan()), "it is lost"
+
+
 def test_a_node_that_leaves_is_told_of_once() -> None:
     life = Life()
     life.plan()

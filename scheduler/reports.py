@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
-from component_base.tasks import spawn
+from component_base.tasks import for_each, spawn
 from kubeclient.failures import failures
 from scheduler.binding import Cluster
 from scheduler.cache import Nomination
@@ -15,9 +15,10 @@ from scheduler.views import Pod
 
 log = logging.getLogger(__name__)
 
-#: At most so many reports are being written, and room is made for as many pods, each on its own connection. Bindings,
-#: which matter more, get more.
+#: At most so many reports are being written, each on its own connection. Bindings, which matter more, get more.
 MAX_REPORTING = 8
+#: Room is made for so many pods at a time, and for each of them so many victims are deleted at a time.
+MAX_PREEMPTING, MAX_VICTIMS = 32, 4
 
 
 class Reports:
@@ -69,7 +70,7 @@ class Evictions:
         self._clock = clock
         self._nominated = nominated
         self._failed = failed
-        self._slots = asyncio.Semaphore(MAX_REPORTING)
+        self._slots = asyncio.Semaphore(MAX_PREEMPTING)
 
     def put(self, pod: Pod, chosen: Preemption | None, losers: Sequence[Pod]) -> None:
         """Tells `losers` that they are not nominated. The victims of `chosen` go if `pod` is still nominated then."""
@@ -88,13 +89,14 @@ class Evictions:
                             await self._cluster.nominate(other, "")
                 if chosen is not None and self._nominated.get(uid) is nomination:
                     await self._cluster.nominate(pod, chosen.node)
-                    for victim in chosen.victims:
-                        with tolerate(404):  # it has ended by itself
-                            await self._cluster.evict(victim.pod, pod, self._clock.now())
-                            note = f"Preempted by pod {pod.metadata.uid} on node {chosen.node}"
-                            self._cluster.event(victim.pod, "Normal", "Preempted", note, pod)
+                    await for_each(chosen.victims, lambda one: self._evict(one.pod, pod, chosen.node), MAX_VICTIMS)
             except failures() as error:
                 log.debug("no room could be made for %s: %s", pod.key, error)
                 if nomination is not None and self._nominated.get(uid) is nomination:
                     del self._nominated[uid]  # perhaps no victim was deleted: start anew
                     self._failed()
+
+    async def _evict(self, victim: Pod, by: Pod, node: str) -> None:
+        with tolerate(404):  # it has ended by itself
+            await self._cluster.evict(victim, by, self._clock.now())
+            self._cluster.event(victim, "Normal", "Preempted", f"Preempted by pod {by.metadata.uid} on node {node}", by)

@@ -20,7 +20,7 @@ from scheduler.framework.profile import Choice
 from scheduler.pod_info import PodInfo
 from scheduler.preemption import Preemption
 from scheduler.queue import SchedulingQueue
-from scheduler.reports import MAX_REPORTING, Evictions
+from scheduler.reports import MAX_PREEMPTING, MAX_REPORTING, MAX_VICTIMS, Evictions
 from scheduler.service import BATCH, MAX_WRITING, SLI_SECONDS, SchedulerService
 from scheduler.views import Owner, Pod, PodStatus
 from tests.manual_clock import ManualClock
@@ -380,7 +380,7 @@ async def test_decisions_go_on_while_evictions_are_slow(world: World, monkeypatc
     world.service.on_pod(None, make_pod("small", cpu="1m"))
     await world.settle()
     assert world.cluster.bound["small"] == "little"
-    assert len(begun) == MAX_REPORTING
+    assert len(begun) == MAX_PREEMPTING
 
     world.service.on_pod(high[-1], None)
     answers.set()
@@ -404,6 +404,18 @@ async def test_what_could_not_be_evicted_is_tried_again(world: World, monkeypatc
         await world.settle()
     await world.settle(1.0)
     assert world.cluster.evicted == ["low"]
+
+
+async def test_the_victims_of_one_pod_go_side_by_side(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    answers, begun = slow_down(world, monkeypatch, "evict")
+    high, victims = PodInfo(make_pod("high")), tuple(PodInfo(make_pod(f"low{number}")) for number in range(20))
+    evictions = Evictions(world.cluster, world.clock, {high.uid: Nomination("a", high)}, pytest.fail)
+    evictions.put(high.pod, Preemption("a", victims), ())
+    await world.settle()
+    assert len(begun) == MAX_VICTIMS
+    answers.set()
+    await world.settle()
+    assert len(world.cluster.evicted) == 20
 
 
 async def test_nobody_is_evicted_for_a_pod_that_found_another_node(world: World) -> None:

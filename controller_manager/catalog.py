@@ -61,6 +61,8 @@ from kubeclient.runner import Controller, ControllerRunner, Syncer
 PROGRAM = "controller_manager"
 #: A recorder tries for two minutes to write an event.
 TELLING_SECONDS = 150.0
+#: Workers where each node or pod is a key: hundreds come at once, and a busy apiserver takes a second for each.
+MANY = 32
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,10 +258,10 @@ ENTRIES: dict[str, Launch] = {
         "concurrent-gc-syncs",
         account="generic-garbage-collector",
     ),
-    "node-ipam-controller": Launch(_ipam, 1, account="node-controller", events="cidrAllocator"),
-    "node-lifecycle-controller": Launch(_lifecycle, account="node-controller", events="node-controller"),
-    "ttl-controller": Launch(_plain(ObjectTtlController), 1),
-    "taint-eviction-controller": Launch(_plain(TaintEvictionController), account="node-controller"),
+    "node-ipam-controller": Launch(_ipam, MANY, account="node-controller", events="cidrAllocator"),
+    "node-lifecycle-controller": Launch(_lifecycle, MANY, account="node-controller", events="node-controller"),
+    "ttl-controller": Launch(_plain(ObjectTtlController)),
+    "taint-eviction-controller": Launch(_plain(TaintEvictionController), MANY, account="node-controller"),
     "device-taint-eviction-controller": Launch(
         _plain(DeviceTaintEvictionController), "concurrent-device-taint-eviction-syncs"
     ),
@@ -275,7 +277,7 @@ ENTRIES: dict[str, Launch] = {
         _plain(PersistentVolumeBinder), account="persistent-volume-binder", events="persistentvolume-controller"
     ),
     "resourceclaim-controller": Launch(
-        _plain(ResourceClaimController), account="resource-claim-controller", events="resource_claim"
+        _plain(ResourceClaimController), MANY, account="resource-claim-controller", events="resource_claim"
     ),
     "ephemeral-volume-controller": Launch(_plain(EphemeralVolumeController), events="ephemeral_volume"),
     "persistentvolume-attach-detach-controller": Launch(
@@ -312,10 +314,10 @@ ENTRIES: dict[str, Launch] = {
 
 
 def chosen(wanted: tuple[str, ...]) -> list[str]:
-    """The controllers for --controllers; * excludes those off by default. Raises ValueError for an unknown name."""
+    """The controllers for --controllers; * excludes those off by default. An unknown name ends the program."""
     named = {name.removeprefix("-") for name in wanted} - {"*"}
     if unknown := named - ENTRIES.keys():
-        raise ValueError(f"{sorted(unknown)[0]!r} is no controller; there are {', '.join(sorted(ENTRIES))}")
+        fail(PROGRAM, f"--controllers: {min(unknown)!r} is no controller; there are {', '.join(sorted(ENTRIES))}")
     on = ENTRIES.keys() - OFF_BY_DEFAULT if "*" in wanted else set()
     return [name for name in ENTRIES if f"-{name}" not in wanted and (name in on or name in wanted)]
 
@@ -332,11 +334,7 @@ class Manager:
         self.runners: list[ControllerRunner] = []
         #: Those that watch kinds which come and go.
         self._followers: list[GarbageCollector | GatewayController] = []
-        try:
-            names = chosen(values["controllers"])
-        except ValueError as error:
-            fail(PROGRAM, f"--controllers: {error}")
-        for name in names:
+        for name in chosen(values["controllers"]):
             entry = ENTRIES[name]
             own = client if of_account is None else of_account(entry.account or name)
             recorder = EventRecorder(own, entry.events or name, "", clock)

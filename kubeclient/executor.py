@@ -8,6 +8,7 @@ have happened, too: if the server chooses the name, a second attempt would make 
 import asyncio
 import logging
 from collections.abc import Callable, Hashable, Iterator, Sequence
+from functools import partial
 from itertools import islice
 from typing import Any, TypeVar
 
@@ -16,7 +17,7 @@ import msgspec
 from apimachinery import Obj
 from apimachinery.errors import StatusError, tolerate
 from component_base.clock import Clock
-from component_base.tasks import first_of
+from component_base.tasks import first_of, for_each
 from kubeclient.events import EventRecorder
 from kubeclient.failures import failures
 from kubeclient.informer import METADATA_LIST, Informer, Informers
@@ -30,8 +31,8 @@ T = TypeVar("T")
 PATIENCE = 30.0
 #: How long a creation without an answer may still be on its way into the store; upstream's Jobs wait as long.
 DOUBT_SECONDS = 1.0
-#: How many actions run side by side.
-MAX_SLICE = 32
+#: How many actions run side by side: of one batch, and of all plans. Each needs a connection.
+MAX_SLICE, MAX_ACTIONS = 32, 160
 
 
 class Executor:
@@ -40,6 +41,7 @@ class Executor:
         self.informers = informers
         self._recorder = recorder
         self._clock = clock
+        self._places = asyncio.Semaphore(MAX_ACTIONS)
         self._unseen: dict[Hashable, list[tuple[Informer[Any], Callable[[], bool]]]] = {}
         #: By key: when to ask what has become of creations without an answer, and where to list their objects.
         self._doubts: dict[Hashable, tuple[float, set[tuple[str, str]]]] = {}
@@ -92,16 +94,16 @@ class Executor:
 
     async def _in_order(self, key: Hashable, batches: Batches) -> None:
         for batch in batches:
-            for part in _slices(batch):
-                results = await asyncio.gather(*(self._act(key, action) for action in part), return_exceptions=True)
-                for result in results:
-                    if isinstance(result, BaseException):
-                        raise result
+            # Quotas only refuse creations. For other actions, the first one shows whether they are allowed.
+            creates = any(isinstance(action, Create) for action in batch)
+            for part in _slices(batch) if creates else (batch[:1], batch[1:]):
+                await for_each(part, partial(self._act, key), MAX_SLICE)
 
     async def _act(self, key: Hashable, action: Action) -> None:
         announce = action.announce if isinstance(action, Create | Delete) else None
         try:
-            name = await self._perform(key, action)
+            async with self._places:
+                name = await self._perform(key, action)
         except StatusError as error:
             # Expected, so not reported: the namespace is being deleted, or an earlier object of the name is.
             if announce is not None and not is_namespace_ending(error) and error.reason != "AlreadyExists":

@@ -76,7 +76,7 @@ class ControllerRunner:
         self._controller = controller
         self._executor = executor
         self._clock = clock
-        self._workers = workers
+        self._places = asyncio.Semaphore(workers)
         #: Seconds; see `SLOW_SECONDS`.
         self.longest_rest = 2.0
         #: For keys whose last plan was slow: its seconds, and the end of their rest.
@@ -89,15 +89,18 @@ class ControllerRunner:
         """The informers must be synced first: a controller that sees only part of the cluster makes wrong plans."""
         try:
             async with asyncio.TaskGroup() as group:
-                for number in range(self._workers):
-                    group.create_task(self._work(), name=f"{self._controller.name} worker {number}")
+                while True:  # a worker only exists while there are keys, so a high limit costs nothing
+                    await self._places.acquire()
+                    await self.queue.filled()
+                    group.create_task(self._work(), name=f"{self._controller.name} worker")
+                    await asyncio.sleep(0)  # it may finish all keys alone
         finally:
             self.queue.shut_down()
             for task in self._controller.running.values():
                 task.cancel()
 
     async def _work(self) -> None:
-        while True:
+        while len(self.queue):
             key = await self.queue.get()
             try:
                 await self.process(key)
@@ -105,6 +108,7 @@ class ControllerRunner:
                 self.queue.done(key)
             if len(self.queue) > SLICE:  # keys that need no request wait for nothing
                 await asyncio.sleep(0)
+        self._places.release()
 
     async def process(self, key: str) -> None:
         """Processes one key: waits until the caches show our own writes, plans, executes, and schedules the next."""

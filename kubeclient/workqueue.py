@@ -58,13 +58,11 @@ class WorkQueue(Generic[K]):
 
     def add_after(self, key: K, seconds: float) -> None:
         """If a key is added several times, the shortest wait counts."""
-        if self._closed:
-            return
         if seconds <= 0:
             self.add(key)
             return
         due = self._clock.monotonic() + seconds
-        if self._due.get(key, float("inf")) <= due:
+        if self._closed or self._due.get(key, float("inf")) <= due:
             return
         self._due[key] = due
         self._sequence += 1
@@ -85,11 +83,14 @@ class WorkQueue(Generic[K]):
         """Resets the delay: the key's next failure counts as its first."""
         self._failures.pop(key, None)
 
-    async def get(self) -> K:
-        """The key that has waited longest; call `done` after processing it."""
+    async def filled(self) -> None:
         while not self._order:
             self._ready.clear()
             await self._ready.wait()
+
+    async def get(self) -> K:
+        """The key that has waited longest; call `done` after processing it."""
+        await self.filled()
         key = self._order.popleft()
         now = self._processing[key] = self._clock.monotonic()
         QUEUE_SECONDS.observe(now - self._dirty.pop(key), self._name)
@@ -117,14 +118,11 @@ class WorkQueue(Generic[K]):
             due, _, key = self._later[0]
             if self._due.get(key) != due:
                 heapq.heappop(self._later)
-                continue
-            wait = due - self._clock.monotonic()
-            if wait > 0:
+            elif (wait := due - self._clock.monotonic()) > 0:
                 self._timer_due = due
                 await self._clock.sleep(wait)
-                continue
-            heapq.heappop(self._later)
-            del self._due[key]
-            self.add(key)
+            else:
+                del self._due[key]  # which makes the entry stale
+                self.add(key)
         self._timer_due = float("inf")
         self._timer = None

@@ -25,12 +25,13 @@ from msgspec import structs, to_builtins
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.tasks import first_of
+from component_base.tasks import first_of, for_each
 from component_base.troubles import Troubles
 from controller_manager.garbage_collector.graph import FOREGROUND, ORPHAN, Graph, Vertex, same_place
 from controller_manager.views import DEFINITIONS, AnyObject
 from kubeclient import discovery
 from kubeclient.events import EventRecorder, reference_to
+from kubeclient.executor import MAX_SLICE
 from kubeclient.failures import failures
 from kubeclient.informer import Informer, Informers, wait_synced
 from kubeclient.rest import MERGE, RestClient
@@ -154,10 +155,7 @@ class GarbageCollector(Syncer):
             vertex.complete_at = vertex.complete_at or begun + 2 * REST_SECONDS
             if begun < vertex.complete_at:
                 return vertex.complete_at - begun
-            for uid in list(vertex.dependents):
-                dependent = self._graph.vertices.get(uid)
-                if dependent is not None and not dependent.is_virtual:
-                    await self._write(dependent, "ownerReferences", [o for o in dependent.owners if o.uid != key])
+            await for_each(list(vertex.dependents), partial(self._orphan, key), MAX_SLICE)
             await self._remove_finalizer(vertex, ORPHAN)
             return None
         if vertex.waits_for_dependents:
@@ -170,6 +168,10 @@ class GarbageCollector(Syncer):
         if vertex.owners and not (vertex.is_deleting and not vertex.waits_for_dependents):
             await self._judge(copy(vertex))  # the watch changes the vertex while the apiserver is asked for owners
         return None
+
+    async def _orphan(self, owner: str, uid: str) -> None:
+        if (dependent := self._graph.vertices.get(uid)) is not None and not dependent.is_virtual:
+            await self._write(dependent, "ownerReferences", [o for o in dependent.owners if o.uid != owner])
 
     async def _judge(self, vertex: Vertex) -> None:
         solid, waiting, dangling = [], [], []

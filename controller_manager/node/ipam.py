@@ -14,8 +14,6 @@ from kubeclient.runner import Controller
 
 
 class NodeIpamController(Controller):
-    """Run it with one worker: two nodes processed at the same time would get the same range."""
-
     name = "nodeipam"
 
     def __init__(self, informers: Informers, cluster_cidr: str, masks: Mapping[int, int], services: str = "") -> None:

@@ -30,7 +30,7 @@ from kubeclient.runner import Controller
 #: The prefix of keys for pods without a known Job; the pod's name follows.
 _POD = "pod:"
 #: What ends in the same second counts together, as with upstream, which waits so long after the first change of a pod.
-#: Otherwise the first of several pods that fail at once would have the others deleted.
+#: Otherwise the first of several pods that fail at once would have the others deleted, or a new index begun.
 TOGETHER_SECONDS = 1.0
 
 
@@ -81,7 +81,11 @@ class JobController(Controller):
             backoff = self._backoffs[job.metadata.key] = Backoff(job.metadata.uid)
         backoff.note(tally.new_succeeded, tally.new_failed, now)
         found = ending(tally)
-        if found is not None and tally.active and (tally.new_failed or tally.new_succeeded):
+        lost_index = indexes.text(tally.failed_indexes) != (job.status.failedIndexes or "")
+        may_end = found is not None or (lost_index and job.spec.maxFailedIndexes is not None)
+        if not (may_end and tally.active and (tally.new_failed or tally.new_succeeded)):
+            backoff.decided_at = None
+        else:
             backoff.decided_at = now if backoff.decided_at is None else backoff.decided_at
             if (wait := backoff.decided_at + TOGETHER_SECONDS - now) > 0:
                 return Plan([claims], wait)

@@ -77,7 +77,7 @@ class Backoff:
     #: The Job's uid.
     job: str
     failed: dict[str, float] = field(default_factory=dict)
-    #: When pods that ended first decided how the Job ends, while others ran.
+    #: When pods that ended first decided how the Job ends, or counted for `maxFailedIndexes`, while others ran.
     decided_at: float | None = None
 
     def note(self, succeeded: Iterable[Pod], failed: Iterable[Pod], now: float) -> None:

@@ -198,6 +198,20 @@ def test_pods_that_fail_in_the_same_second_count_together() -> None:
     assert (jobs.counts(), len(jobs.pods)) == ((0, 0, 3), 3), "none was deleted"
 
 
+@pytest.mark.parametrize("rounds", [1, 2])
+def test_no_index_begins_between_those_that_fail_in_the_same_second(rounds: int) -> None:
+    limits = {"backoffLimitPerIndex": 0, "maxFailedIndexes": 2 * rounds - 1}
+    jobs = Jobs(parallelism=2, completions=9, completionMode="Indexed", **limits)
+    jobs.settle(KEY)
+    for _ in range(rounds):
+        jobs.end("Failed")
+        assert jobs.step(KEY).requeue_after == 1
+        jobs.end("Failed")
+        jobs.now += 1
+        jobs.settle(KEY)
+    assert (jobs.counts(), len(jobs.pods)) == ((0, 0, 2 * rounds), 2 * rounds)
+
+
 def test_restarts_count_where_containers_are_restarted() -> None:
     jobs = Jobs(backoffLimit=2)
     template = job()["spec"]["template"]

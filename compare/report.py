@@ -17,7 +17,6 @@ WIDTH = 400
 
 @dataclass
 class DifferenceGroup:
-    count: int = 0
     kinds: Counter[str] = field(default_factory=Counter)
     example: str = ""
 
@@ -36,7 +35,6 @@ class Report:
             return
         key = (difference.field, shape(difference.ours), shape(difference.upstream))
         group = self.groups.setdefault(key, DifferenceGroup())
-        group.count += 1
         group.kinds[kind] += 1
         if not group.example:
             ours, upstream = _apart(_text(difference.ours), _text(difference.upstream))
@@ -45,9 +43,9 @@ class Report:
             )
 
     def write(self, out: TextIO) -> None:
-        for (where, _, _), group in sorted(self.groups.items(), key=lambda item: (item[0][0], -item[1].count)):
+        for (where, _, _), group in sorted(self.groups.items(), key=lambda item: (item[0][0], -item[1].kinds.total())):
             kinds = ", ".join(f"{kind} {count}" for kind, count in group.kinds.most_common(6))
-            print(f"\n{group.count} x {where} ({kinds})\n{group.example}", file=out)
+            print(f"\n{group.kinds.total()} x {where} ({kinds})\n{group.example}", file=out)
         print(file=out)
         for accepted, count in self.accepted.most_common():
             print(f"accepted {count} x {accepted.field}: {accepted.reason}", file=out)

@@ -116,9 +116,9 @@ class Plane(ExitStack):
         own_rights = "--use-service-account-credentials=true"
         self._component("kube-controller-manager", "controller_manager", own_rights, *files, *flags)
 
-    def start_scheduler(self, script: str = "") -> None:
+    def start_scheduler(self, *flags: str, script: str = "") -> None:
         """`script` runs in place of ours."""
-        self._component("kube-scheduler", "scheduler", script=script)
+        self._component("kube-scheduler", "scheduler", *flags, script=script)
 
     def _component(self, theirs: str, ours: str, *flags: str, script: str = "") -> None:
         kubeconfig = self.kubeconfig(f"system:{theirs}", ())

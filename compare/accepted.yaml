@@ -1,8 +1,8 @@
 # Accepted differences with their reasons. Each names fields, or in `status` one message by its first words; there are no
 # wildcards. `object.` stands for an object in any form in which it is read: alone, in lists, tables and events.
 # upstream: only if its answer is this, or a sentence that begins with it; ours, theirs: only if the answer contains these
-# words; kind: only for it; sent: only if this expression is found in the request; parts: the servers now keep different
-# objects, so that all else that differs in this case follows from it.
+# words; kind: only for it; sent: only if this expression is found in the request or story; parts: the servers now keep
+# different objects, so that all else that differs in this case follows from it.
 - reason: no program reads how a body that cannot be decoded is refused; here the text names the field
   where:
   - fields: [body.message]
@@ -866,3 +866,9 @@
   - fields: ['Event.messages, items']
     ours: '[]'
     theirs: Cancelling deletion of Pod
+- reason: a CronJob whose time is set back finds the Job that it has made before; upstream asks for it without a namespace, and fails
+  where:
+  - fields: [CronJob.status.lastScheduleTime]
+    sent: lastScheduleTime.*lastScheduleTime
+    ours: '-01-0'
+    theirs: '-05-01T00:00:00Z'

@@ -15,14 +15,17 @@ any pod: &pod
       - absent
       - absent
       - absent
-      - - maxSkew: 1
-          topologyKey: {any: [kubernetes.io/hostname, topology.kubernetes.io/zone]}
-          whenUnsatisfiable: {any: [DoNotSchedule, ScheduleAnyway]}
-          labelSelector: {any: [{matchLabels: {app: MAIN}}, {}, absent]}
-          matchLabelKeys: {any: [absent, absent, [pod-template-hash]]}
-          nodeTaintsPolicy: {any: [absent, absent, Honor]}
-          nodeAffinityPolicy: {any: [absent, absent, Ignore]}
-          minDomains: {any: [absent, absent, absent, 3]}
+      - - any:
+          - &spread
+            maxSkew: 1
+            topologyKey: {any: [kubernetes.io/hostname, topology.kubernetes.io/zone]}
+            whenUnsatisfiable: {any: [DoNotSchedule, ScheduleAnyway]}
+            labelSelector: {any: [{matchLabels: {app: MAIN}}, {}, absent]}
+            nodeTaintsPolicy: {any: [absent, absent, Honor]}
+            nodeAffinityPolicy: {any: [absent, absent, Ignore]}
+          - *spread
+          - {<<: *spread, labelSelector: {any: [{matchLabels: {app: MAIN}}, {}]}, matchLabelKeys: [pod-template-hash]}
+          - {<<: *spread, whenUnsatisfiable: DoNotSchedule, minDomains: 3}
     affinity:
       any:
       - absent
@@ -38,7 +41,7 @@ any pod: &pod
     subdomain: {any: [absent, absent, absent, absent, db]}
     hostNetwork: {any: [absent, absent, absent, absent, absent, absent, absent, absent, true]}
     schedulerName: {any: [absent, absent, absent, absent, absent, absent, absent, absent, absent, other]}
-    resources: {any: [absent, absent, absent, absent, absent, absent, absent, {requests: {cpu: "2"}}, {limits: {cpu: "1", memory: 1Gi}}]}
+    resources: {any: [absent, absent, absent, absent, absent, absent, absent, {requests: {cpu: 3500m}}, {limits: {cpu: 3500m, memory: 1Gi}}]}
     resourceClaims: {any: [absent, absent, absent, absent, absent, absent, [{name: r, resourceClaimTemplateName: gpu}]]}
     initContainers: {any: [absent, absent, absent, absent, absent, absent, [{name: first, image: i, resources: {requests: {cpu: "2"}}}], [{name: side, image: i, restartPolicy: Always, resources: {requests: {cpu: 500m}}}]]}
     containers:
@@ -150,7 +153,7 @@ mains:
   - *restart
   - {spec: {updateStrategy: {$retainKeys: [type], type: OnDelete}}}
   - *held
-- share: 4
+- share: 3
   create: &job
     apiVersion: batch/v1
     kind: Job
@@ -158,7 +161,6 @@ mains:
     spec: &jobspec
       completions: {any: [absent, 1-4]}
       parallelism: 1-3
-      completionMode: {any: [absent, absent, Indexed]}
       backoffLimit: {any: [absent, 0, 1, 2]}
       podFailurePolicy:
         any:
@@ -184,6 +186,9 @@ mains:
   - {spec: {ttlSecondsAfterFinished: 1}}
   - *held
   - *owned
+- share: 1
+  create: {<<: *job, spec: {<<: *jobspec, completionMode: Indexed, completions: 1-4}}
+  patch: *jobchanges
 - share: 4
   create:
     <<: *job
@@ -209,13 +214,16 @@ mains:
   create:
     <<: *job
     metadata: {name: retry}
-    spec:
+    spec: &retry
       <<: *jobspec
       podFailurePolicy: absent
       managedBy: {any: [absent, absent, absent, absent, example.com/queue, kubernetes.io/job-controller]}
       template:
         metadata: {labels: {app: MAIN}, annotations: {testing.skiff.dev/fate: {any: [Running, Running, Completed, CrashLoopBackOff]}}}
         spec: {<<: *podspec, restartPolicy: OnFailure}
+  patch: *jobchanges
+- share: 0.5
+  create: {<<: *job, spec: {<<: *retry, completionMode: Indexed, completions: 1-4}}
   patch: *jobchanges
 - share: 2
   create:
@@ -254,7 +262,7 @@ mains:
   - {spec: {successfulJobsHistoryLimit: 0-1}}
 - share: 2
   create:
-    apiVersion: {any: [apps/v1, apps/v1]}
+    apiVersion: apps/v1
     kind: ReplicaSet
     metadata: {name: set}
     spec: {replicas: 1-4, minReadySeconds: {any: [absent, 2]}, selector: {matchLabels: {app: MAIN}}, template: *pod}
@@ -409,8 +417,8 @@ others:
 - - apiVersion: apiextensions.k8s.io/v1
     kind: CustomResourceDefinition
     metadata: {name: things.PLACE.example.com}
-    spec: {group: PLACE.example.com, scope: Namespaced, names: {kind: Thing, plural: things}, versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}
-  - {apiVersion: PLACE.example.com/v1, kind: Thing, metadata: {name: thing}}
+    spec: {group: PLACE.example.com, scope: Namespaced, names: {kind: Thing, plural: things}, versions: [{name: v1, served: true, storage: true, subresources: {any: [absent, {status: {}}]}, schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}]}
+  - {apiVersion: PLACE.example.com/v1, kind: Thing, metadata: {name: thing, finalizers: {any: [absent, absent, [example.com/held]]}}, spec: {size: 1}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: part, ownerReferences: [{apiVersion: PLACE.example.com/v1, kind: Thing, name: thing, blockOwnerDeletion: true}]}}
 - - {apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: PLACE-all}, aggregationRule: {clusterRoleSelectors: [{matchLabels: {part: PLACE}}]}, rules: []}
   - &part {apiVersion: rbac.authorization.k8s.io/v1, kind: ClusterRole, metadata: {name: PLACE-pods, labels: {part: PLACE}}, rules: [{apiGroups: [""], resources: [pods], verbs: [get, list]}]}
@@ -488,6 +496,7 @@ changes:
   ReplicationController: [*scale]
   Job: [{spec: {suspend: {any: [true, false]}}}, {metadata: {ownerReferences: null}}]
   CustomResourceDefinition: [{spec: {versions: [{name: v1, served: false, storage: true, schema: &any-object {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}}, {name: v2, served: true, storage: false, schema: *any-object}]}}]
+  Thing: [*held, *owned, {spec: {size: 1-3}}, {subresource: {any: [absent, status]}, status: {size: 1-3}}]
   ValidatingWebhookConfiguration: [{webhooks: [{name: hook.example.com, failurePolicy: {any: [Ignore, Fail]}}]}]
   ValidatingAdmissionPolicyBinding: [{spec: {validationActions: {any: [[Deny], [Warn]]}}}]
   ClusterRole: [{metadata: {labels: {part: {any: [none, PLACE]}}}}, {rules: [{apiGroups: [batch], resources: [jobs], verbs: [get]}]}]

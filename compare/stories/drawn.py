@@ -35,15 +35,15 @@ def story(seed: int, number: int) -> list[Step]:
     """The same for the same seed and number."""
     rng, cast = random.Random(f"{seed}:{number}"), _read("cast.yaml")
     main = rng.choices(cast["mains"], [one["share"] for one in cast["mains"]])[0]
-    name = main["create"]["metadata"]["name"]
+    head, name = _head(main["create"]), main["create"]["metadata"]["name"]
+    words = {"MAIN": name, "OWNERVERSION": head["apiVersion"], "OWNERKIND": head["kind"], "OWNER": name}
 
     def draw(template: Any) -> Any:
-        return json.loads(json.dumps(_drawn(rng, template)).replace("MAIN", name))
+        return json.loads(re.sub("|".join(words), lambda found: words[found[0]], json.dumps(_drawn(rng, template))))
 
     obj: Obj = draw(main["create"])
-    head = _head(obj)
-    words = {"OWNERVERSION": obj["apiVersion"], "OWNERKIND": obj["kind"], "OWNER": name}
-    others = (_named(draw(one), words) for one in rng.sample(cast["others"], rng.choice((0, 1, 1, 2))))
+    fitting = [one for one in cast["others"] if obj["kind"] != "Pod" or "scaleTargetRef" not in str(one)]
+    others = draw(rng.sample(fitting, rng.choice((0, 1, 1, 2))))
     together = [one if isinstance(one, list) else [one] for one in others]
     beside: list[Obj] = list(chain.from_iterable(together))
     rng.shuffle(groups := [[obj], *together])
@@ -62,9 +62,8 @@ def story(seed: int, number: int) -> list[Step]:
             steps.append(rng.choice([*changes, {"delete": _head(chosen)}, {"create": chosen}]))
         else:
             step = draw(rng.choice(rng.choice(cast["steps"])))
-            steps.append(
-                {verb: {f"{name}OBJECT": head, f"{name}AGAIN": obj}.get(str(what), what) for verb, what in step.items()}
-            )
+            meant = {f"{name}OBJECT": head, f"{name}AGAIN": obj}
+            steps.append({verb: meant.get(str(what), what) for verb, what in step.items()})
     return steps
 
 
@@ -76,12 +75,6 @@ def _change(head: Obj, change: Obj) -> Step:
     """`change` has fields of the object, and perhaps a subresource."""
     where = {"subresource": change.pop("subresource")} if "subresource" in change else {}
     return {"patch": {**head, **change, "metadata": {**change.get("metadata", {}), **head["metadata"]}}, **where}
-
-
-def _named(value: Any, words: dict[str, str]) -> Any:
-    if isinstance(value, dict):
-        return {key: _named(item, words) for key, item in value.items()}
-    return [_named(item, words) for item in value] if isinstance(value, list) else words.get(str(value), value)
 
 
 def _drawn(rng: random.Random, template: Any) -> Any:

@@ -52,7 +52,7 @@ class Theatre:
                     refusals = await asyncio.gather(*(actor.take(step) for actor in actors))
                     if "soon" in step and number < len(story):
                         await asyncio.sleep(step["soon"])
-                    elif found := await _end(actors, refusals):
+                    elif found := await _end(actors, refusals, story[:number]):
                         return number, found
                 return len(story), {}
             finally:
@@ -128,7 +128,7 @@ def _fields(story: Story) -> Iterator[Part]:
             yield from ((number, path) for path in inside(step.get(verb), (verb,)))
 
 
-async def _end(actors: Sequence[Actor], refusals: Sequence[list[str]]) -> End:
+async def _end(actors: Sequence[Actor], refusals: Sequence[list[str]], taken: Story) -> End:
     """Returns when both clusters are at rest and agree, or do not for too long."""
     began, looked = time.monotonic(), [-1, -1]
     found: End = {}
@@ -137,13 +137,13 @@ async def _end(actors: Sequence[Actor], refusals: Sequence[list[str]]) -> End:
         still = [now - max(began, actor.scene.written) for actor in actors]  # the step may not have been heard yet
         heard = [actor.scene.heard for actor in actors]
         if heard != looked and min(still) > STILL_SECONDS:
-            looked, found = heard, _differences(actors, refusals)
+            looked, found = heard, _differences(actors, refusals, taken)
         if min(still) > (PATIENCE_SECONDS if found else STILL_SECONDS):
             return found
         if now > began + RESTLESS_SECONDS:
             break
         await asyncio.sleep(LOOK_SECONDS)
-    found = _differences(actors, refusals)
+    found = _differences(actors, refusals, taken)
     if min(still) < STILL_SECONDS < max(still):
         writers = [
             actor.scene.latest if one < STILL_SECONDS else "nobody" for actor, one in zip(actors, still, strict=True)
@@ -152,12 +152,12 @@ async def _end(actors: Sequence[Actor], refusals: Sequence[list[str]]) -> End:
     return found
 
 
-def _differences(actors: Sequence[Actor], refusals: Sequence[list[str]]) -> End:
+def _differences(actors: Sequence[Actor], refusals: Sequence[list[str]], taken: Story) -> End:
     ours, upstream = (
         actor.view().state() | {("Answer", ""): said} for actor, said in zip(actors, refusals, strict=True)
     )
     found = ((one, one.field.partition(".")[0]) for one in differences(ours, upstream))
-    return {(one.about, one.field): one for one, kind in found if not reason_for(one, kind)}
+    return {(one.about, one.field): one for one, kind in found if not reason_for(one, kind, str(taken))}
 
 
 async def told(

@@ -1,42 +1,52 @@
-"""`python -P compare/stories/scheduler.py`: our scheduler, but of equal nodes it takes the one that upstream would.
+"""Makes both schedulers take the same of equal nodes. `python -P compare/stories/scheduler.py` runs ours so.
 
-Upstream means to choose at random, but 1.35 to 1.37 take the first in the order of their list, which goes from zone to
-zone (kubernetes/kubernetes#141024). Ours would differ in every other story.
+Ours would choose at random, and upstream's by its list of nodes, whose order depends on what other stories have done.
 """
 
-from typing import Any, cast
+import json
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from threading import Thread
+from typing import TYPE_CHECKING, Any
 
-from component_base.rng import Rng
 from scheduler import __main__ as scheduler
 from scheduler.framework import cycle
 from serving.component import run_program
 
+if TYPE_CHECKING:  # as a script, this only finds what is installed
+    from bench.plane import Plane
+
 _chosen = cycle.choose
+#: By the end of a played node's name: its zone and its number there.
+_LIKED = {"x-0": 3, "y-0": 2, "x-1": 1, "y-1": 0}
 
 
-class _Fixed:
-    """Says which of the equal ones is taken, and hears how many there are."""
-
-    def __init__(self, number: int) -> None:
-        self.number, self.equal = number, 1
-
-    def randrange(self, equal: int) -> int:
-        self.equal = equal
-        return self.number
+def choose(pod: Any, table: Any, mask: Any, scores: Any, *more: Any) -> str:
+    scores = scores.astype(float)
+    for name, row in table.rows.items():
+        scores[row] += _LIKED[name[-3:]] / 1e6
+    return _chosen(pod, table, mask, scores, *more)
 
 
-def first(*asked: Any) -> str:
-    """The arguments are those of `choose`. The names of played nodes end with their zone and their number in it."""
-    pod, table, mask, scores, plugins, _, nominated = asked
+class _Extender(BaseHTTPRequestHandler):
+    def do_POST(self) -> None:
+        names = json.loads(self.rfile.read(int(self.headers["Content-Length"])))["NodeNames"]
+        scores = json.dumps([{"Host": name, "Score": _LIKED[name[-3:]]} for name in names])
+        self.wfile.write(f"HTTP/1.0 200 OK\r\n\r\n{scores}".encode())
 
-    def at(one: _Fixed) -> str:
-        return _chosen(pod, table, mask, scores, plugins, cast(Rng, one), nominated)
 
-    names = [at(start := _Fixed(0))]
-    names += [at(_Fixed(number)) for number in range(1, start.equal)]
-    return min(names, key=lambda name: name.rpartition("-")[::-1])
+def start(plane: "Plane") -> None:
+    if not plane.upstream:
+        return plane.start_scheduler(script=__file__)
+    server = plane.enter_context(HTTPServer(("127.0.0.1", 0), _Extender))
+    Thread(target=server.serve_forever, daemon=True).start()
+    plane.callback(server.shutdown)
+    kubeconfig = plane.kubeconfig("system:kube-scheduler", ())
+    config = kubeconfig.with_name("scheduler.yaml")
+    config.write_text(Path(__file__).with_suffix(".yaml").read_text() % (kubeconfig, server.server_port))
+    return plane.start_scheduler(f"--config={config}")
 
 
 if __name__ == "__main__":
-    cycle.choose = first  # type: ignore[assignment]
+    cycle.choose = choose  # type: ignore[assignment]
     run_program(scheduler.flags(), scheduler.serve)

@@ -15,13 +15,14 @@ import httpx
 import msgspec
 
 from apimachinery import Obj
+from apimachinery.errors import StatusError
 from apimachinery.resources import ResourceInfo
 from bench.plane import Plane
-from bench.played import now
 from compare.bodies import SERVED
 from compare.servers import GATES
 from compare.stories import scheduler
 from component_base.tasks import spawn
+from kinds.resources import find_kind
 from kubeclient.connections import Reply
 from kubeclient.rest import RestClient
 from solo.clock import ClusterClock
@@ -47,6 +48,12 @@ _GROUPS = (
     " rbac.authorization.k8s.io resource.k8s.io scheduling.k8s.io storage.k8s.io"
 )
 WATCHED = {info.kind: info for info in reversed(SERVED) if info.is_stored and info.group in ("", *_GROUPS.split())}
+
+
+def resource(obj: Obj) -> ResourceInfo:
+    """Custom kinds of stories are in namespaces, and have a regular plural."""
+    (group, _, version), kind = obj["apiVersion"].rpartition("/"), obj["kind"]
+    return find_kind(group, version, kind) or ResourceInfo(group, version, kind, f"{kind.lower()}s")
 
 
 @dataclass
@@ -97,10 +104,21 @@ class Stage:
     def __init__(self, client: RestClient) -> None:
         self.client = client
         self.scenes: defaultdict[str, Scene] = defaultdict(Scene)
+        self.players = Players(client, ClusterClock(asyncio.get_running_loop()), BEAT_SECONDS)
 
     async def watch(self) -> None:
         for info in WATCHED.values():
-            spawn(self._follow(info, await now(self.client, info.path())), f"watch {info.plural}")
+            spawn(self._follow(info, await self._catch_up(info)), f"watch {info.plural}")
+
+    async def follow_custom(self, path: str) -> None:
+        """Watches the objects of a CustomResourceDefinition until it is gone, in the first version that it serves."""
+        with suppress(StatusError):
+            while spec := (await self.client.get(path))["spec"]:
+                version = next(one["name"] for one in spec["versions"] if one["served"])
+                info = resource({"apiVersion": f"{spec['group']}/{version}", "kind": spec["names"]["kind"]})
+                with suppress(StatusError):  # it is not served yet, or no more
+                    await self._follow(info, await self._catch_up(info))
+                await asyncio.sleep(0.1)
 
     async def _follow(self, info: ResourceInfo, since: str) -> None:
         while True:
@@ -121,7 +139,7 @@ class Stage:
         listed = {obj["metadata"]["uid"]: obj for obj in listing["items"]}
         for scene in self.scenes.values():
             for obj in scene.of_kind(info.kind):
-                if obj["metadata"]["uid"] not in listed:
+                if obj["apiVersion"].startswith(info.group) and obj["metadata"]["uid"] not in listed:
                     scene.hear(info.kind, "DELETED", obj)
         for obj in listed.values():
             if found := PLACE.search(msgspec.json.encode(obj)):
@@ -133,23 +151,10 @@ class Stage:
         await asyncio.sleep(seconds)
 
     async def add_nodes(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
-        raise NotImplementedError
+        await self.players.add(names, capacity, labels)
 
     async def power(self, node: str, is_on: bool) -> None:
-        """A node without power writes nothing any more."""
-        raise NotImplementedError
-
-
-class Played(Stage):
-    """A cluster of processes, whose clock is the system's."""
-
-    def __init__(self, client: RestClient) -> None:
-        super().__init__(client)
-        self.players = Players(client, ClusterClock(asyncio.get_running_loop()), BEAT_SECONDS)
-        self.add_nodes = self.players.add  # type: ignore[method-assign]
-
-    async def power(self, node: str, is_on: bool) -> None:
-        """Returns when controllers notice."""
+        """A node without power writes nothing any more. Returns when controllers notice."""
         self.players.silence(node, not is_on)
         await self.wait(GRACE_SECONDS)
 
@@ -159,8 +164,8 @@ async def opened(folder: Path, upstream: Path | None) -> AsyncIterator[Stage]:
     """`upstream` is the folder of upstream's programs; None: ours."""
     with Plane(folder, upstream, GATES, *SERVER_FLAGS) as plane:
         plane.start_controllers(*CONTROLLER_FLAGS, *(() if upstream else OWN_FLAGS))
-        plane.start_scheduler(scheduler.__file__)
-        stage = Played(PatientClient(plane.config))
+        scheduler.start(plane)
+        stage = Stage(PatientClient(plane.config))
         await stage.players.start()
         await stage.watch()
         yield stage

@@ -29,10 +29,10 @@ _TEMPLATE = re.compile(r"-[bcdfghjklmnpqrstvwxz2456789]{8,10}\b")
 _ZONE, _INDEX = "topology.kubernetes.io/zone", "batch.kubernetes.io/job-completion-index"
 _NUMBER = re.compile(r"-\d+(?=$|-GENERATED$)")
 _ADDRESS = re.compile(r"\b10\.(?:1|244)\.\d+\.\d+\b")
-#: The scheduler counts the nodes of all stories, also those that others have tainted.
+#: The scheduler counts the nodes of all stories, also those that others have tainted. Of two budgets, any is chosen.
 _OTHERS = re.compile(
     r"\b\d+(?=/\d+ nodes are|(?: nodes are available: )| node\(s\) didn't (?:match Pod's node aff|satisfy)"
-    r"| Preemption is not)"
+    r'| Preemption is not)|(?<=Chose ")\w+(?=" arbitrarily)'
 )
 _TAINTED = r"\d+ node\(s\) (?:were unschedulable|had untolerated taint\(s\))"
 _TAINTS = re.compile(rf", {_TAINTED}(?=\.)|{_TAINTED}(?:, )?")
@@ -84,11 +84,8 @@ class StoryNames:
         if "nodeInfo" in (found.get("status") or {}):
             found["status"] = {name: value for name, value in found["status"].items() if name != "nodeInfo"}
             name, zone = obj["metadata"]["name"], obj["metadata"]["labels"].get(_ZONE)
-            near = [
-                one["metadata"]["name"]
-                for one in self._scene.of_kind("Node")
-                if zone == one["metadata"]["labels"].get(_ZONE)
-            ]
+            nodes = (one["metadata"] for one in self._scene.of_kind("Node"))
+            near = [one["name"] for one in nodes if zone == one["labels"].get(_ZONE)]
             found["pods"] = self._on(name)
             found["pods in its zone"] = sorted(pod for node in near for pod in self._on(node))
         if _INDEX in (found["metadata"].get("labels") or {}):  # made at once: which of them is where is chance
@@ -147,11 +144,9 @@ class StoryNames:
 
     def _is_leaving(self, revision: Obj) -> bool:
         """Upstream makes it again for a database that is being deleted, and deletes it later than ours."""
-        owners = {owner["uid"] for owner in revision["metadata"].get("ownerReferences") or ()}
-        return any(
-            one["metadata"]["uid"] in owners and "deletionTimestamp" in one["metadata"]
-            for one in self._scene.of_kind("StatefulSet")
-        )
+        sets = (one["metadata"] for one in self._scene.of_kind("StatefulSet"))
+        leaving = {one["uid"] for one in sets if "deletionTimestamp" in one}
+        return any(owner["uid"] in leaving for owner in revision["metadata"].get("ownerReferences") or ())
 
     def _message(self, text: str) -> str:
         """Clients put events together when there are many, which depends on how often a controller looks."""

@@ -1,7 +1,7 @@
 """The steps of stories. A step is a dict, as in YAML:
 
 create: OBJECT                     the name of a node in it, and the uid of an owner, are filled in
-patch: OBJECT, subresource: NAME   a strategic merge patch
+patch: OBJECT, subresource: NAME   a strategic merge patch; of a custom object, a merge patch
 apply: OBJECT, manager: NAME       by the server; also `force: true`
 delete: OBJECT, options: {…}
 pods: APP, first: N                those with the label app=APP (or `all: KIND`), with one of these:
@@ -21,12 +21,11 @@ from typing import Any
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
-from apimachinery.resources import ResourceInfo
 from compare.normal import VENDORS
-from compare.stories.stage import WATCHED, Stage
+from compare.stories.stage import Stage, resource
 from compare.stories.state import StoryNames
-from kinds.resources import find_kind
-from kubeclient.rest import APPLY
+from component_base.tasks import spawn
+from kubeclient.rest import APPLY, MERGE, STRATEGIC
 
 Step = dict[str, Any]
 #: Each story has nodes of its own, as many in each zone: so it is no difference which of them a scheduler takes.
@@ -53,8 +52,6 @@ class Actor:
         self.scene = stage.scenes[place]
         #: Real names of nodes -> names in the story.
         self._roles: dict[str, str] = {}
-        #: Kind and name -> uid, of what the story has made. The scene has no custom objects.
-        self._made: dict[tuple[str, str], str] = {}
 
     def view(self) -> StoryNames:
         return StoryNames(self.scene, self.place, self._roles)
@@ -78,9 +75,9 @@ class Actor:
         """Deletes everything. Does not wait for it."""
         for (kind, _), obj in self.scene.objects.items():  # the namespace is the first
             if _HELD in (obj["metadata"].get("finalizers") or ()):
-                await self._try(self._client.patch, self._path(obj, kind), {"metadata": {"finalizers": None}})
-            if kind == "Pod" or not WATCHED[kind].namespaced:
-                await self._try(self._client.delete, self._path(obj, kind), {"gracePeriodSeconds": 0})
+                await self._to(self._path(obj), {"patch": {"metadata": {"finalizers": None}}})
+            if kind == "Pod" or not resource(obj).namespaced:
+                await self._try(self._client.delete, self._path(obj), {"gracePeriodSeconds": 0})
 
     async def take(self, step: Step) -> list[str]:
         """Returns what the cluster has refused."""
@@ -98,15 +95,16 @@ class Actor:
             for number, obj in enumerate(chosen[: step.get("first")]):
                 if number and _owner(obj) == "Job":
                     await self._stage.wait(_JOB_SECONDS)
-                refused += await self._to(self._path(obj, kind), step)
+                refused += await self._to(self._path(obj), step)
             return refused
         obj = next(step[verb] for verb in ("create", "patch", "apply", "delete") if verb in step)
         obj = json.loads(json.dumps(obj).replace("PLACE", self.place), object_hook=self._filled)
-        (group, _, version), kind = obj["apiVersion"].rpartition("/"), obj["kind"]
-        info = find_kind(group, version, kind) or ResourceInfo(group, version, kind, f"{kind.lower()}s")
         if "create" in step:
-            return await self._try(self._create, info.path(self.place), obj)
-        path = info.path(self.place, obj["metadata"]["name"])
+            refused = await self._try(self._client.create, resource(obj).path(self.place), obj)
+            if obj["kind"] == "CustomResourceDefinition" and not refused:
+                spawn(self._stage.follow_custom(self._path(obj)), "watch custom objects")
+            return refused
+        path = self._path(obj)
         if "apply" in step:
             how = {"fieldManager": step["manager"], "force": str(step.get("force", False)).lower()}
             return await self._try(partial(self._client.patch, content_type=APPLY, params=how), path, obj)
@@ -114,15 +112,12 @@ class Actor:
             del obj["apiVersion"], obj["kind"]
         return await self._to(path, {**step, "patch": obj} if "patch" in step else {"delete": step.get("options")})
 
-    async def _create(self, path: str, obj: Obj) -> None:
-        made = (await self._client.create(path, obj))["metadata"]
-        self._made[obj["kind"], made["name"]] = made["uid"]
-
     async def _to(self, path: str, step: Step) -> list[str]:
         """Does to one object what the step says."""
         if "patch" in step:
             subresource = f"/{step['subresource']}" if "subresource" in step else ""
-            return await self._try(self._client.patch, path + subresource, step["patch"])
+            how = MERGE if path.startswith(f"/apis/{self.place}.") else STRATEGIC
+            return await self._try(partial(self._client.patch, content_type=how), path + subresource, step["patch"])
         if "evict" in step:
             name = {"metadata": {"name": path.rpartition("/")[2]}}
             return await self._try(self._client.create, f"{path}/eviction", {**name, **(step["evict"] or {})})
@@ -168,8 +163,8 @@ class Actor:
         self._roles[name] = role
         return name
 
-    def _path(self, obj: Obj, kind: str = "Pod") -> str:
-        return WATCHED[kind].path(self.place, obj["metadata"]["name"])
+    def _path(self, obj: Obj) -> str:
+        return resource(obj).path(self.place, obj["metadata"]["name"])
 
     def _filled(self, part: Obj) -> Obj:
         """Pods stay on the story's nodes; owners are known by kind and name."""
@@ -177,7 +172,7 @@ class Actor:
             part.setdefault("nodeSelector", {}).setdefault(_LABEL, self.place)
         for owner in part.get("ownerReferences") or ():
             uids = {one["metadata"]["name"]: one["metadata"]["uid"] for one in self.scene.of_kind(owner["kind"])}
-            owner.setdefault("uid", uids.get(owner["name"]) or self._made.get((owner["kind"], owner["name"]), "none"))
+            owner.setdefault("uid", uids.get(owner["name"], "none"))
         return part
 
     async def _try(self, call: Callable[[str, Any], Awaitable[object]], path: str, body: Any) -> list[str]:

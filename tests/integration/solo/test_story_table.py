@@ -6,17 +6,20 @@
 from __future__ import annotations
 
 import asyncio
-from itertools import zip_longest
+import json
+from itertools import takewhile, zip_longest
 from pathlib import Path
 from typing import Any
 
 import yaml
 
-from compare.stories.stage import Stage
+from compare.stories import drawn
+from compare.stories.stage import Stage, resource
 from compare.stories.steps import Actor
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.testing.cluster import Cluster
+from tests.waiting import eventually
 
 ROWS = yaml.safe_load(Path(__file__).with_name("story_table.yaml").read_text())
 #: By the cluster's clock.
@@ -93,3 +96,37 @@ async def played(cluster: Cluster) -> list[tuple[str, Any]]:
 
 def test_stories_end_as_upstream(cluster: Cluster) -> None:
     assert asyncio.run(played(cluster)) == []
+
+
+async def test_drawn_stories_begin_with_valid_objects(cluster: Cluster) -> None:
+    client = Virtual(cluster).client
+    for number in range(150):
+        for step in takewhile(lambda step: "create" in step, drawn.story(1, number)):
+            obj = json.loads(json.dumps(step["create"]).replace("PLACE", "default"))
+            obj["metadata"].pop("ownerReferences", None)
+            if obj["kind"] != "Thing":
+                await client.create(resource(obj).path("default"), obj, {"dryRun": "All"})
+    await client.close()
+
+
+async def test_each_story_sees_its_custom_objects_which_can_be_owners(cluster: Cluster) -> None:
+    stage, kind = Virtual(cluster), {"apiVersion": "PLACE.example.com/v1", "kind": "Thing"}
+    steps = (step for number in range(999) for step in drawn.story(1, number))
+    definition = next(step for step in steps if step.get("create", {}).get("kind") == "CustomResourceDefinition")
+    await stage.watch()
+
+    async def play(actor: Actor) -> Actor:
+        await actor.begin()
+        await actor.take(definition)
+        await stage.rest()
+        await actor.take({"create": {**kind, "metadata": {"name": "a"}}})
+        await actor.take({"create": {**kind, "metadata": {"name": "b"}}})
+        await asyncio.to_thread(eventually, lambda: actor.scene.of_kind("Thing"))
+        await actor.take({"patch": {**kind, "metadata": {"name": "b", "ownerReferences": [{**kind, "name": "a"}]}}})
+        await asyncio.to_thread(eventually, lambda: "ownerReferences" in str(actor.scene.of_kind("Thing")))
+        return actor
+
+    for actor in [await play(Actor(stage, place)) for place in ("story-00001", "story-00002")]:
+        owner, owned = (one["metadata"] for one in actor.scene.of_kind("Thing"))
+        assert owned["ownerReferences"][0]["uid"] == owner["uid"]
+    await stage.client.close()

@@ -8,12 +8,14 @@ from collections.abc import AsyncIterator
 from contextlib import nullcontext
 from itertools import count
 from pathlib import Path
+from random import Random
 from types import SimpleNamespace
 from typing import Any, cast
 
+import numpy as np
 import pytest
 
-from compare.stories import drawn, run
+from compare.stories import drawn, run, scheduler
 from compare.stories.run import End, Story, without
 from compare.stories.stage import WATCHED, Scene, Stage
 from compare.stories.state import Parted, StoryNames, differences
@@ -53,6 +55,11 @@ def test_names_by_chance_are_no_difference_but_how_pods_are_spread_is(other: Sce
     one = scene("5f8b", ("bbbbb", "n1"), ("ccccc", "n2"))
     found = differences(*(StoryNames(side, "story-00001", {}).state() for side in (one, other)))
     assert {difference.field.partition(", ")[0] for difference in found} == fields
+
+
+def test_which_of_two_budgets_is_chosen_is_chance() -> None:
+    text = StoryNames(Scene(), "story-00001", {}).text
+    assert text('Chose "budget" arbitrarily.') == text('Chose "second" arbitrarily.')
 
 
 def test_each_story_is_made_of_steps_that_can_be_played() -> None:
@@ -127,23 +134,26 @@ def test_no_story_can_take_the_volumes_of_another() -> None:
     assert {one["spec"]["storageClassName"][:5] for one in made if one["kind"] == "PersistentVolume"} == {"PLACE"}
 
 
-async def test_a_custom_object_can_be_an_owner() -> None:
-    sent: list[Any] = []
+@pytest.mark.parametrize(("scores", "node"), [([0, 0, 0], "y-0"), ([0, 0, -1], "x-1"), ([1, 0, 0], "y-1")])
+def test_the_order_of_nodes_only_decides_between_equal_ones(scores: list[int], node: str) -> None:
+    names = ["y-1", "x-1", "y-0"]
+    table = SimpleNamespace(names=names, rows={name: row for row, name in enumerate(names)})
+    assert scheduler.choose(None, table, np.ones(3, bool), np.array(scores), (), Random(1), "") == node
 
-    class Client:
-        async def create(self, path: str, obj: Any) -> Any:
-            sent.append(obj["metadata"])
-            return {"metadata": {**obj["metadata"], "uid": str(len(sent))}}
 
-    actor, kind = Actor(Stage(cast(Any, Client())), "story-00001"), {"apiVersion": "a.example/v1", "kind": "Thing"}
-    await actor.take({"create": {**kind, "metadata": {"name": "a"}}})
-    await actor.take({"create": {**kind, "metadata": {"name": "b", "ownerReferences": [{**kind, "name": "a"}]}}})
-    assert sent[1]["ownerReferences"][0]["uid"] == "1"
+@pytest.mark.parametrize("times", [1, 2])
+async def test_the_time_of_a_cronjob_may_only_differ_after_it_was_set_back_again(times: int) -> None:
+    actors = [Actor(Stage(cast(Any, None)), "story-00001") for _ in range(2)]
+    for actor, day in zip(actors, ("2021-01-03", "2020-05-01"), strict=True):
+        cron = {"metadata": {"name": "a", "uid": "a"}, "status": {"lastScheduleTime": f"{day}T00:00:00Z"}}
+        actor.scene.hear("CronJob", "ADDED", cron)
+    assert bool(run._differences(actors, [[], []], [{"patch": cron}] * times)) == (times == 1)
 
 
 async def test_what_a_watch_has_missed_is_read_from_a_list() -> None:
     def pod(name: str, version: str) -> dict[str, Any]:
-        return {"metadata": {"name": name, "namespace": "story-00001", "uid": name, "resourceVersion": version}}
+        metadata = {"name": name, "namespace": "story-00001", "uid": name, "resourceVersion": version}
+        return {"apiVersion": "v1", "metadata": metadata}
 
     now, resumed = [pod("changed", "7"), pod("new", "8")], asyncio.Event()
 
@@ -173,4 +183,4 @@ async def test_a_step_has_not_ended_before_its_first_change_can_be_heard(monkeyp
     monkeypatch.setattr(run, "LOOK_SECONDS", 0)
     late = {"metadata": {"name": "a", "uid": "a"}}
     asyncio.get_running_loop().call_soon(actors[0].scene.hear, "Secret", "ADDED", late)
-    assert list(await run._end(actors, [[], []])) == [("Secret a", "Secret")]
+    assert list(await run._end(actors, [[], []], [])) == [("Secret a", "Secret")]

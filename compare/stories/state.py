@@ -26,7 +26,9 @@ _NORMAL = Normal(ComparedRequest("GET", ""), datetime.now(UTC))
 _GENERATED = re.compile(rf"-{GENERATED}\b")
 #: In the name of a ReplicaSet that could not be made.
 _TEMPLATE = re.compile(r"-[bcdfghjklmnpqrstvwxz2456789]{8,10}\b")
-_ZONE, _INDEX = "topology.kubernetes.io/zone", "batch.kubernetes.io/job-completion-index"
+_ZONE = "topology.kubernetes.io/zone"
+#: The pods of an Indexed Job are made at once: which of them is where is chance, in the pods and in their endpoints.
+_INDEXED, _WHERE = re.compile(r'"name":"[a-z]+-\d-GENERATED"'), {"hints", "nodeName", "zone", _ZONE}
 _NUMBER = re.compile(r"-\d+(?=$|-GENERATED$)")
 _ADDRESS = re.compile(r"\b10\.(?:1|244)\.\d+\.\d+\b")
 #: The scheduler counts the nodes of all stories, also those that others have tainted. Of two budgets, any is chosen.
@@ -88,10 +90,6 @@ class StoryNames:
             near = [one["name"] for one in nodes if zone == one["labels"].get(_ZONE)]
             found["pods"] = self._on(name)
             found["pods in its zone"] = sorted(pod for node in near for pod in self._on(node))
-        if _INDEX in (found["metadata"].get("labels") or {}):  # made at once: which of them is where is chance
-            labels = {name: value for name, value in found["metadata"]["labels"].items() if name != _ZONE}
-            found["metadata"] = {**found["metadata"], "labels": labels}
-            found["spec"] = {name: value for name, value in found["spec"].items() if name != "nodeName"}
         return found
 
     def _on(self, node: str) -> list[str]:
@@ -156,16 +154,17 @@ class StoryNames:
 @lru_cache(maxsize=5_000)
 def _plain(text: str) -> Obj:
     """Most objects have not changed since somebody looked last. What this returns is not to be changed."""
-    found: Obj = _essential(_NORMAL.value(msgspec.json.decode(text)))
+    left_out = _LEFT_OUT | _WHERE if _INDEXED.search(text) else _LEFT_OUT
+    found: Obj = _essential(_NORMAL.value(msgspec.json.decode(text)), left_out)
     return {name: value for name, value in found.items() if name not in ("apiVersion", "kind")}
 
 
-def _essential(value: Any, name: str = "") -> Any:
+def _essential(value: Any, left_out: set[str], name: str = "") -> Any:
     if isinstance(value, dict):
-        parts = ((key, _essential(item, key)) for key, item in value.items() if key not in _LEFT_OUT)
+        parts = ((key, _essential(item, left_out, key)) for key, item in value.items() if key not in left_out)
         return {key: item for key, item in parts if item or key != "annotations"}
     if isinstance(value, list):
-        items = [_essential(item) for item in value]
+        items = [_essential(item, left_out) for item in value]
         return sorted(items, key=_encoded) if name in _UNORDERED else items
     return value
 

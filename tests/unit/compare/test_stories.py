@@ -62,6 +62,13 @@ def test_which_of_two_budgets_is_chosen_is_chance() -> None:
     assert text('Chose "budget" arbitrarily.') == text('Chose "second" arbitrarily.')
 
 
+@pytest.mark.parametrize(("pod", "is_chance"), [("shards-1-bbbbb", True), ("db-1", False), ("work-bbbbb", False)])
+def test_where_the_endpoint_of_an_index_is_is_chance(pod: str, is_chance: bool) -> None:
+    slices = ({"metadata": {}, "endpoints": [{"targetRef": {"name": pod}, "zone": zone}]} for zone in "xy")
+    one, other = map(StoryNames(Scene(), "story-00001", {}).normal, slices)
+    assert (one == other) == is_chance
+
+
 def test_each_story_is_made_of_steps_that_can_be_played() -> None:
     assert drawn.story(3, 5) == drawn.story(3, 5) != drawn.story(3, 6)
     for story in [*drawn.workloads().values(), *(drawn.story(1, number) for number in range(200))]:

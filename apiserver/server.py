@@ -29,7 +29,8 @@ log = logging.getLogger(__name__)
 MASTERS = "system:masters"
 _READS = frozenset(("get", "list"))
 _WITH_BODY = frozenset(("create", "update", "patch", "delete", "deletecollection"))
-SLOW_SECONDS = 1.0
+#: Slow requests are logged, but only one in each pause: when the server is full, all are slow.
+SLOW_SECONDS, LOG_PAUSE_SECONDS = 1.0, 0.1
 BUSY_TEXT = b"Too many requests, please try again later.\n"
 #: Allowed without authentication, even if anonymous requests are turned off.
 _ALWAYS_OPEN = frozenset(("/healthz", "/livez", "/readyz"))
@@ -62,6 +63,7 @@ class ApiServer:
         self.in_flight = InFlight(self.limits.reads, self.limits.writes)
         self._deadlines = Deadlines(self.limits.seconds, self._stop_late)
         self._late: set[asyncio.Task[Any]] = set()
+        self._silent_until = 0.0
 
     def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
         return self.answer(Exchange(scope, receive, send))
@@ -197,17 +199,11 @@ class ApiServer:
         request_metrics.record(exchange, seconds)
         if self.core.traffic.is_on:
             self.core.traffic.asked(exchange, seconds)
-        level = logging.INFO if seconds >= SLOW_SECONDS and not target.is_long else logging.DEBUG
+        level = logging.DEBUG
+        if seconds >= SLOW_SECONDS and not target.is_long and self.core.clock.monotonic() >= self._silent_until:
+            level, self._silent_until = logging.INFO, self.core.clock.monotonic() + LOG_PAUSE_SECONDS
         if exchange.status >= 500 and (exchange.status > 500 or exchange.path not in _ALWAYS_OPEN):  # checks log why
             level = logging.WARNING
         if log.isEnabledFor(level):
-            log.log(
-                level,
-                "%s %s %d %.1f ms by %s (%s)",
-                exchange.method,
-                exchange.path,
-                exchange.status,
-                seconds * 1000,
-                exchange.user.name,
-                exchange.headers.get("user-agent", "")[:60],
-            )
+            what = exchange.method, exchange.path, exchange.status, seconds * 1000, exchange.user.name
+            log.log(level, "%s %s %d %.1f ms by %s (%s)", *what, exchange.headers.get("user-agent", "")[:60])

@@ -8,6 +8,7 @@ from apiserver.flowcontrol.queues import TIME_OUT, QueuesFull, Ticket
 from apiserver.request.exchange import Exchange
 from apiserver.request.metrics import waited
 from component_base.clock import Clock
+from component_base.deadlines import Deadlines
 from component_base.metrics_text import Family
 
 #: A request may spend this fraction of its time limit waiting, and never more than this many seconds.
@@ -34,7 +35,7 @@ class Gate:
     def __init__(self, configuration: Configuration, clock: Clock, request_seconds: float, sizes: Sizes) -> None:
         self.configuration = configuration
         self.clock = clock
-        self._patience = min(MAX_WAIT_SECONDS, request_seconds * WAIT_FRACTION)
+        self._patience = Deadlines(min(MAX_WAIT_SECONDS, request_seconds * WAIT_FRACTION), asyncio.Event.set)
         self._sizes = sizes
         #: Requests that wait or run.
         self.present: dict[Ticket, tuple[Flow, Exchange]] = {}
@@ -68,24 +69,19 @@ class Gate:
 
     async def wait(self, flow: Flow, ticket: Ticket) -> None:
         """Returns when it is the request's turn. Raises Busy if that comes too late, and gives the ticket back."""
-        turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-
-        def start() -> None:
-            if not turn.done():
-                turn.set_result(None)
-
-        ticket.start = start
-        begun = self.clock.monotonic()
+        turn, begun = asyncio.Event(), self.clock.monotonic()
+        ticket.start = turn.set
+        self._patience.begin(turn)
         try:
-            async with asyncio.timeout(self._patience):
-                await turn
-        except TimeoutError:
-            if ticket.state == Ticket.WAITING:
-                self.leave(flow, ticket)
-                raise self._refused(flow, TIME_OUT) from None
+            await turn.wait()
         except BaseException:
             self.leave(flow, ticket)
             raise
+        finally:
+            self._patience.end(turn)
+        if ticket.state == Ticket.WAITING:
+            self.leave(flow, ticket)
+            raise self._refused(flow, TIME_OUT)
         if (sink := self.present[ticket][1].sink) is not None and sink.disconnected:
             # Otherwise a long queue would only serve clients that have given up, and stay long.
             self.leave(flow, ticket)

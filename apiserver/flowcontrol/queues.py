@@ -78,13 +78,12 @@ class Level:
         self.demand = Demand()
         self.shape = shape
         self.queues = [Queue(index) for index in range(shape.queues)]
-        #: Queues with waiting requests.
-        self._lines: dict[int, Queue] = {}
+        #: Queues with waiting requests, and when the first of these would finish. Equals take turns, in this order.
+        self._lines: dict[Queue, float] = {}
         #: The number of queues with waiting or running requests.
         self._busy = 0
         self._virtual = 0.0
         self._at = 0.0
-        self._next = 0
 
     def reshape(self, limit: int | None, shape: Shape, now: float) -> None:
         """Applies new settings. Waiting requests keep their places; queues that are no longer used drain."""
@@ -119,7 +118,7 @@ class Level:
             self._begin(ticket, now)
             return ticket
         queue.waiting.append(ticket)
-        self._lines[queue.index] = queue
+        self._line_up(queue)
         queue.seats_waiting += seats
         self.waiting += 1
         self.seats_waiting += seats
@@ -140,6 +139,7 @@ class Level:
                 queue.executing -= 1
                 queue.seats_executing -= ticket.seats
                 queue.next_turn -= (GUESS_SECONDS - (now - ticket.begun)) * ticket.seats
+                self._line_up(queue)
         elif queue is not None:
             self._take_out(queue, ticket)
         if queue is not None and not queue.executing and not queue.waiting:
@@ -151,8 +151,8 @@ class Level:
 
     def _take_out(self, queue: Queue, ticket: Ticket) -> None:
         queue.waiting.remove(ticket)
-        if not queue.waiting:
-            del self._lines[queue.index]
+        del self._lines[queue]
+        self._line_up(queue)
         queue.seats_waiting -= ticket.seats
         self.waiting -= 1
         self.seats_waiting -= ticket.seats
@@ -161,25 +161,21 @@ class Level:
 
     def dispatch(self, now: float) -> None:
         """Starts waiting requests, in the order of virtual time, while seats are free."""
-        while self.waiting:
-            queue = self._turn()
+        while self.waiting and self._fits(1):
+            queue = min(self._lines, key=self._lines.__getitem__)
             ticket = queue.waiting[0]
             if not self._fits(ticket.seats):
                 return
             self._take_out(queue, ticket)
-            self._next = queue.index + 1
             self._begin(ticket, now)
+            self._line_up(queue)
             if ticket.start is not None:
                 ticket.start()
 
-    def _turn(self) -> Queue:
-        """The queue whose next request would finish first; among equals, round-robin."""
-        count, after = len(self.queues), self._next
-
-        def place(queue: Queue) -> tuple[float, int]:
-            return queue.next_turn + GUESS_SECONDS * queue.waiting[0].seats, (queue.index - after) % count
-
-        return min(self._lines.values(), key=place)
+    def _line_up(self, queue: Queue) -> None:
+        """After each change of a queue. To ask all of them at each turn would cost most when the server is full."""
+        if queue.waiting:
+            self._lines[queue] = queue.next_turn + GUESS_SECONDS * queue.waiting[0].seats
 
     def _begin(self, ticket: Ticket, now: float) -> None:
         ticket.state, ticket.begun = Ticket.EXECUTING, now

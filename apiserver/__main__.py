@@ -12,6 +12,8 @@ import sys
 import uuid
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from apiserver import options, workers
 from apiserver.assembly import Assembly
 from apiserver.authn.options import client_ca_files
@@ -20,6 +22,7 @@ from component_base import logs, vitals
 from component_base.clock import SystemClock
 from component_base.flags import fail
 from component_base.hosts import authority
+from component_base.linux import memory_file
 from component_base.polling import Polling, has_cpu_to_spare
 from component_base.tasks import run_service, run_until, spawn
 from serving import upstreams_flags
@@ -60,11 +63,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         security="; ".join(values["strict-transport-security-directives"]),
         polling=Polling(clock.monotonic) if has_cpu_to_spare() else None,
     )
-
-    def shed(chance: float) -> None:
-        server.state.leaving_chance = values["goaway-chance"] or chance
-
-    shed(0.0 if worker.count == 1 else workers.LEAVING_CHANCE)
+    server.state.leaving_chance = values["goaway-chance"]
     background = [*assembly.start(), spawn(vitals.watch_loop(clock), "watch the event loop")]
     vitals.watch_collector(clock)
     keeping = waiting = spawn(stop.wait(), "wait for the end")
@@ -84,8 +83,10 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             which = "" if worker.is_alone else f" (worker {worker.index})"
             sys.stdout.write(f"apiserver: serving https://{authority(chosen.address, server.port)}{which}\n")
             sys.stdout.flush()
+            if not worker.is_alone:
+                background.append(spawn(run_until(stop, workers.balance(worker, server.state)), "balance workers"))
             if worker.is_first and not worker.is_alone:
-                others = workers.Others(worker.sockets, server.port, values["workers"], most, clock, shed)
+                others = workers.Others(replace(worker, port=server.port), most, clock)
                 background.append(keeping := spawn(run_until(stop, others.keep()), "keep workers"))
         await stop.wait()
         if answering is not None:  # the next worker with this number may come before all of this one's clients are gone
@@ -110,7 +111,7 @@ def main() -> int:
     most = max(chosen.values["workers"], chosen.values["most-workers"] or len(os.sched_getaffinity(0)))
     if (worker := workers.started_by_another()) is not None or most == 1:
         return run_service(lambda stop: serve(chosen, worker or Worker(), most, stop))
-    first = Worker(count=chosen.values["workers"], sockets=f"skiff-apiserver-{uuid.uuid4()}-")
+    first = Worker(0, chosen.values["workers"], f"skiff-apiserver-{uuid.uuid4()}-", memory_file())
     return run_service(lambda stop: serve(chosen, first, most, stop))
 
 

@@ -8,19 +8,25 @@ and up to `--most-workers` while those are busy, since each takes 50 MB and the 
 import asyncio
 import ctypes
 import logging
+import math
 import os
 import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterable
+from array import array
+from collections.abc import Iterable
+from contextlib import closing
 from functools import partial
 
 import msgspec
+from msgspec.structs import replace
 
 from component_base import metrics, processes
 from component_base.clock import Clock
+from component_base.linux import connected
 from component_base.tasks import keep_up, spawn
+from serving.protocol import ServiceState
 
 log = logging.getLogger(__name__)
 #: Tells a process that it is a worker, and which one: a `Worker` as JSON.
@@ -35,10 +41,12 @@ BUSY = 0.7
 #: The last core is for the store and the other services, unless the workers are busy for so many looks. To wait until
 #: they are full would be too late: each connection that moves costs a handshake.
 BUSY_LOOKS = 6
+#: Its worker only gets what the others leave. With an equal share, it would take CPU from the one that has the nodes.
+NICENESS = 5
 #: The last one ends when the others could do all of the work in this part of their time, for so many looks.
 QUIET, QUIET_LOOKS = 0.2, 120
-#: The part of the requests whose answer ends the connection, so that busy clients spread over new workers, too.
-LEAVING_CHANCE = 0.001
+#: How often workers compare their loads, and how many times the mean each puts up with.
+BALANCE_SECONDS, TOLERATED = 1.0, 1.2
 
 
 class Worker(msgspec.Struct, frozen=True):
@@ -49,8 +57,11 @@ class Worker(msgspec.Struct, frozen=True):
     index: int = 0
     count: int = 1
     sockets: str = ""
+    #: The descriptor of a file in memory, with a number for each worker.
+    loads: int = -1
     port: int = 0
     parent: int = 0
+    niceness: int = 0
 
     @property
     def is_first(self) -> bool:
@@ -61,6 +72,30 @@ class Worker(msgspec.Struct, frozen=True):
     def is_alone(self) -> bool:
         return not self.sockets
 
+    def share(self, load: int | None) -> list[int]:
+        """Tells the others its load, or None: it takes no connections. Returns the loads of all that take some."""
+        own = array("I", [0 if load is None else load + 1])
+        os.pwrite(self.loads, own, self.index * own.itemsize)
+        return [one - 1 for one in array("I", os.pread(self.loads, os.fstat(self.loads).st_size, 0)) if one]
+
+
+async def balance(worker: Worker, state: ServiceState) -> None:
+    """Sends clients away while more requests wait here than at other workers. Runs for ever.
+
+    Connections last: the first worker keeps all nodes that came before the others began, however idle these are.
+    """
+    before = 0
+    try:
+        while True:
+            load, before, state.peak = min(before, state.peak), state.peak, 0  # a single burst moves nobody
+            loads = worker.share(load) or [load]
+            mean = sum(loads) / len(loads)
+            # Only half of the way: the others tell of their new clients two looks later.
+            state.surplus = max(0, math.ceil((load - max(math.ceil(mean), TOLERATED * mean)) / 2))
+            await state.clock.sleep(BALANCE_SECONDS if len(loads) > 1 else LOOK_SECONDS)
+    finally:
+        worker.share(None)
+
 
 def started_by_another() -> Worker | None:
     """What this process is, if the first worker has started it; it then ends with that one."""
@@ -70,20 +105,16 @@ def started_by_another() -> Worker | None:
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     if os.getppid() != worker.parent:
         sys.exit("the first worker has ended")
+    os.nice(worker.niceness)
     return worker
 
 
 class Others:
-    """The workers beside the first one, which has `port` open: at least `least` and at most `most` with it.
+    """The workers beside the `first` one, which has its port open: at least its `count` and at most `most` with it."""
 
-    `shed` gets the part of its requests after which the first one should end the connection.
-    """
-
-    def __init__(
-        self, sockets: str, port: int, least: int, most: int, clock: Clock, shed: Callable[[float], None]
-    ) -> None:
-        self._sockets, self._port, self._clock, self._shed = sockets, port, clock, shed
-        self._least, self._most = least, most
+    def __init__(self, first: Worker, most: int, clock: Clock) -> None:
+        self._first, self._clock = first, clock
+        self._least, self._most = first.count, most
         self._tasks: list[asyncio.Task[None]] = []
         #: By process id, how long each worker had computed at the last look.
         self._used = {os.getpid(): 0.0}
@@ -116,8 +147,7 @@ class Others:
         self._used, count = used, len(self._tasks) + 1
         self._quiet = self._quiet + 1 if busy < QUIET * (count - 1) else 0
         self._busy = self._busy + 1 if busy > BUSY * count else 0
-        was_settled, self._is_settled = self._is_settled, count == 1 or count - 1 in listening(self._sockets)
-        self._shed(LEAVING_CHANCE if count > 1 else 0.0)
+        was_settled, self._is_settled = self._is_settled, count == 1 or count - 1 in listening(self._first.sockets)
         looks = BUSY_LOOKS if count + 1 == len(os.sched_getaffinity(0)) else 1
         if was_settled and self._busy >= looks and count < self._most:
             self._is_settled = False
@@ -129,13 +159,17 @@ class Others:
     def _start(self, worker: Worker) -> subprocess.Popen[bytes]:
         """With the command line of this process."""
         environment = os.environ | {VARIABLE: msgspec.json.encode(worker).decode()}
-        # Ctrl-C in a terminal is for this process alone, which then ends the others.
-        return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True)
+        # Ctrl-C in a terminal is for this process alone, which then ends the others. No new session, since Linux
+        # only heeds niceness within one (autogroups, sched(7)).
+        return subprocess.Popen(sys.orig_argv, env=environment, process_group=0, pass_fds=[worker.loads])
 
     async def _run(self, index: int) -> None:
         """Starts the worker, again and again."""
+        count = max(index + 1, self._least)
+        niceness = NICENESS if self._least < count >= len(os.sched_getaffinity(0)) else 0
+        worker = replace(self._first, index=index, count=count, parent=os.getpid(), niceness=niceness)
         while True:
-            process = self._start(Worker(index, max(index + 1, self._least), self._sockets, self._port, os.getpid()))
+            process = self._start(worker)
             self._used[process.pid] = 0.0
             ended = processes.wait_for_foreign(process.pid)
             try:
@@ -148,6 +182,7 @@ class Others:
                 del self._used[process.pid]
                 process.terminate()  # at the second signal, it no longer waits for its clients
                 code = process.wait()
+            worker.share(None)
             log.error("worker %d (process %d) ended with %d; it is started again", index, process.pid, code)
             await self._clock.sleep(PAUSE_SECONDS)
 
@@ -192,12 +227,11 @@ async def _ask(worker: Worker, index: int) -> str:
         return (await asyncio.to_thread(metrics.exposition)).decode()
     try:
         async with asyncio.timeout(ASK_SECONDS):
-            reader, writer = await asyncio.open_unix_connection(f"\0{worker.sockets}{index}")
-            text = (await reader.read()).decode()
-            writer.close()
-            return text
+            reader, writer = await asyncio.open_unix_connection(sock=connected(f"\0{worker.sockets}{index}"))
+            with closing(writer):
+                return (await reader.read()).decode()
     except (OSError, TimeoutError) as error:
-        log.info("worker %d does not tell its metrics: %s", index, error or "no answer")
+        log.info("worker %d does not tell its metrics: %s", index, str(error) or "no answer")
         return ""
 
 

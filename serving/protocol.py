@@ -43,6 +43,8 @@ KEEP_ALIVE_SECONDS = 180
 LINGER_SECONDS = 5.0
 #: The most bytes that an upgraded connection buffers before the application takes it over.
 MAX_UNTAKEN_BYTES = 256 * 1024
+#: Surplus connections end after this part of the requests, so the busy ones go first. A new one costs ten requests.
+SURPLUS_CHANCE = 0.01
 _ASGI = {"version": "3.0", "spec_version": "2.3"}
 
 
@@ -62,6 +64,10 @@ class ServiceState(ServerState):
         self.polling: Polling | None = None
         #: The part of the requests after which the client has to connect anew; it adds up to 1 for each of them.
         self.leaving_chance = self.leaving = 0.0
+        #: So many more connections have to go, since other processes on this port have less to do.
+        self.surplus = 0
+        #: The most unanswered requests at a time since it was set to 0.
+        self.peak = 0
         #: Headers of every answer besides the date.
         self.more: tuple[Header, ...] = ()
         self._second = -1
@@ -78,7 +84,9 @@ class ServiceState(ServerState):
 
     def sends_away(self) -> bool:
         """Counts a request; True if its client has to connect anew afterwards."""
-        self.leaving = self.leaving % 1 + self.leaving_chance
+        self.leaving = self.leaving % 1 + self.leaving_chance + (SURPLUS_CHANCE if self.surplus else 0)
+        if self.leaving >= 1 and self.surplus:
+            self.surplus -= 1
         return self.leaving >= 1
 
     def start(self, connection: object, cycle: Cycle, app: App, loop: asyncio.AbstractEventLoop) -> None:
@@ -86,6 +94,8 @@ class ServiceState(ServerState):
         if self.polling is not None:
             self.polling.asked(connection, not self.outbox.unanswered)
         self.outbox.unanswered += 1
+        if self.outbox.unanswered > self.peak:
+            self.peak = self.outbox.unanswered
         self.cohorts.add(partial(self._begin, cycle, app, loop), self.outbox.unanswered, cycle.scope)
 
     def _begin(self, cycle: Cycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
@@ -302,7 +312,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self._take(self._cycle(head, extensions, keep_alive, expects))
 
     def _cycle(self, head: Head, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool) -> Cycle:
-        if self.state.leaving_chance and self.state.sends_away():
+        if (self.state.leaving_chance or self.state.surplus) and self.state.sends_away():
             keep_alive = False
         scope = head.scope.copy()
         scope["extensions"] = extensions

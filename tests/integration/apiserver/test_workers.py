@@ -16,7 +16,9 @@ from pathlib import Path
 import httpx
 import pytest
 
-from apiserver.workers import VARIABLE, listening
+from apiserver.workers import NICENESS, VARIABLE, listening
+from bench import lean_http
+from kubeclient.kubeconfig import KubeConfig
 from tests.integration.apiserver.test_verbs import config_map
 from tests.integration.cluster_parts import ApiServer, Store, start_apiserver, start_store
 from tests.waiting import eventually
@@ -176,6 +178,7 @@ def test_workers_agree_and_are_counted_apart(tmp_path: Path, store: Store) -> No
     with start_apiserver(tmp_path, store.url, "--workers=2") as server:
         eventually(lambda: server.text().count("serving https://") == 2)
         first, second = workers_of(server, 2).values()
+        assert asked(first).keys() == asked(second).keys() == {"0", "1"}
         for number in range(20):
             path = f"{PATH}/agree-{number}"
             assert first.post(PATH, json=config_map(f"agree-{number}")).status_code == 201
@@ -188,12 +191,28 @@ def test_workers_agree_and_are_counted_apart(tmp_path: Path, store: Store) -> No
         assert not any(Path(f"/proc/{pid}").exists() for pid in pids)
 
 
+async def test_lasting_connections_move_to_a_worker_with_less_to_do(tmp_path: Path, store: Store) -> None:
+    with start_apiserver(tmp_path, store.url, "--workers=2") as server, server.http() as client:
+        eventually(lambda: server.text().count("serving https://") == 2)
+        os.kill(children(server)[0], signal.SIGKILL)
+        eventually(lambda: "it is started again" in server.text())
+        async with lean_http.opened(KubeConfig.load(server.kubeconfig()), 16) as connections:  # all with the first
+            eventually(lambda: server.text().count("serving https://") == 3)
+            for _ in range(200):
+                before = asked(client).get("1", 0)
+                await lean_http.send(connections, 500, lambda one, _: one.prepared("GET", f"{PATH}?limit=1"))
+                if asked(client).get("1", 0) - before > 150:
+                    return
+    pytest.fail("the first worker keeps its clients")
+
+
 #: The apiserver, whose supervisor looks more often and finds every load a heavy one.
 EAGER = """
 import sys
 from apiserver import __main__, workers
 workers.LOOK_SECONDS, workers.BUSY, workers.QUIET, workers.QUIET_LOOKS = 0.2, 0.02, 0.01, 5
 workers.BUSY_LOOKS = 1
+workers.os.sched_getaffinity = lambda _: {0, 1}
 __main__.STOP_SECONDS = 0.1
 sys.exit(__main__.main())
 """
@@ -209,6 +228,8 @@ def test_workers_come_and_go_with_the_load(tmp_path: Path, store: Store) -> None
         other, going_on = workers_of(server, 2)["1"], threading.Event()
         variables = Path(f"/proc/{children(server)[0]}/environ").read_text().split("\0")
         [about] = [one.partition("=")[2] for one in variables if one.startswith(VARIABLE)]
+        assert os.getpriority(os.PRIO_PROCESS, children(server)[0]) == min(19, os.nice(0) + NICENESS)
+        assert os.getsid(children(server)[0]) == os.getsid(server.process.pid), "or else niceness means nothing"
 
         def body() -> Iterator[bytes]:
             yield b" "

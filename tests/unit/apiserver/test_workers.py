@@ -1,4 +1,4 @@
-"""When further workers are started."""
+"""When further workers are started, and when clients move to them."""
 
 import asyncio
 import errno
@@ -9,7 +9,9 @@ import pytest
 
 from apiserver import workers
 from component_base import processes
+from component_base.linux import memory_file
 from component_base.tasks import FIRST_DELAY, spawn
+from serving.protocol import ServiceState
 from tests.manual_clock import ManualClock
 from tests.waiting import until
 
@@ -21,7 +23,7 @@ class Host:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, cores: int) -> None:
         self.clock, self.used = ManualClock(), {OWN: 60.0}
-        self.started, self.settled, self.chances = list[int](), [0], list[float]()
+        self.started, self.settled = list[int](), [0]
 
         async def run(others: workers.Others, index: int) -> None:
             self.started.append(index)
@@ -32,7 +34,7 @@ class Host:
         monkeypatch.setattr(processes, "cpu_seconds", self.used.__getitem__)
         monkeypatch.setattr(workers, "listening", lambda _: self.settled)
         monkeypatch.setattr(os, "sched_getaffinity", lambda _: range(cores))
-        self.keeping = spawn(workers.Others("x", 0, 1, cores, self.clock, self.chances.append).keep(), "keep")
+        self.keeping = spawn(workers.Others(workers.Worker(), cores, self.clock).keep(), "keep")
 
     async def look(self, *busy: int, part: float = 1.0, times: int = 1) -> list[int]:
         """The started workers, after these processes have computed for this part of the time."""
@@ -67,11 +69,37 @@ async def test_the_last_core_is_only_for_a_lasting_load(monkeypatch: pytest.Monk
     host.keeping.cancel()
 
 
-async def test_clients_of_the_only_worker_are_not_sent_away(monkeypatch: pytest.MonkeyPatch) -> None:
-    host = Host(monkeypatch, 9)
-    await host.look(OWN, times=3)
-    assert host.chances == [0, 0, workers.LEAVING_CHANCE]
-    host.keeping.cancel()
+@pytest.mark.parametrize(
+    ("peaks", "others", "sent_away"),
+    [
+        pytest.param((100, 100), (0,), 20, id="another is idle"),
+        pytest.param((2, 2), (0,), 1, id="two clients"),
+        pytest.param((100, 100), (), 0, id="alone"),
+        pytest.param((100, 100), (None,), 0, id="the other has ended"),
+        pytest.param((100, 100), (None, 80), 0, id="all are busy"),
+        pytest.param((10, 10), (100,), 0, id="another is busier"),
+        pytest.param((0, 100), (0,), 0, id="a burst"),
+        pytest.param((100, 100, 0), (0,), 0, id="the load is over"),
+        pytest.param((1, 1), (0,) * 7, 0, id="a lone client"),
+    ],
+)
+async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
+    peaks: tuple[int, ...], others: tuple[int | None, ...], sent_away: int
+) -> None:
+    clock, file = ManualClock(), memory_file()
+    state = ServiceState(clock)
+    for index, load in enumerate(others, 1):
+        workers.Worker(index, loads=file).share(load)
+    balancing = spawn(workers.balance(workers.Worker(loads=file), state), "balance")
+    for state.peak in peaks:
+        clock.advance(workers.LOOK_SECONDS)
+        for _ in range(5):
+            await asyncio.sleep(0)
+    assert sum(state.sends_away() for _ in range(10_000)) == sent_away
+    balancing.cancel()
+    await asyncio.wait([balancing])
+    assert workers.Worker(9, loads=file).share(None) == [load for load in others if load is not None]
+    os.close(file)
 
 
 @pytest.mark.odd_objects
@@ -85,7 +113,7 @@ async def test_a_worker_that_cannot_be_started_is_tried_again(monkeypatch: pytes
         return subprocess.Popen(["sleep", "60"])
 
     monkeypatch.setattr(workers.Others, "_start", start)
-    keeping = spawn(workers.Others("x", 0, 2, 2, clock, print).keep(), "keep")
+    keeping = spawn(workers.Others(workers.Worker(count=2), 2, clock).keep(), "keep")
     await until(lambda: tries)
     clock.advance(FIRST_DELAY)
     await until(lambda: len(tries) == 2)

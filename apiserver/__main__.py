@@ -24,7 +24,7 @@ from component_base.flags import fail
 from component_base.hosts import authority
 from component_base.linux import memory_file
 from component_base.polling import Polling, has_cpu_to_spare
-from component_base.tasks import run_service, run_until, spawn
+from component_base.tasks import first_of, run_service, run_until, spawn
 from serving import upstreams_flags
 from serving.host import HttpsServer, listen
 
@@ -66,9 +66,8 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
     server.state.leaving_chance = values["goaway-chance"]
     background = [*assembly.start(), spawn(vitals.watch_loop(clock), "watch the event loop")]
     vitals.watch_collector(clock)
-    keeping = waiting = spawn(stop.wait(), "wait for the end")
-    loading = spawn(assembly.loaded(), "wait for the store")
-    await asyncio.wait([waiting, loading], return_when=asyncio.FIRST_COMPLETED)
+    keeping = spawn(stop.wait(), "wait for the end")
+    await run_until(stop, assembly.loaded())
     if not stop.is_set():
         try:
             await server.start()
@@ -76,8 +75,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             fail(options.PROGRAM, str(error))
         answering = await workers.answer_others(worker)
         spawn(assembly.bootstrap(server.port), "bootstrap")
-        ready = spawn(assembly.ready.wait(), "wait until ready")
-        await asyncio.wait([waiting, ready], return_when=asyncio.FIRST_COMPLETED)
+        await first_of(stop.wait(), assembly.ready.wait())
         if not stop.is_set():
             gc.freeze()
             which = "" if worker.is_alone else f" (worker {worker.index})"
@@ -97,7 +95,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         leaves = not worker.is_first and os.getppid() == worker.parent
         await server.stop(LEAVE_SECONDS if leaves else STOP_SECONDS)
         await asyncio.wait([keeping], timeout=STOP_SECONDS)
-    for task in (*background, loading):
+    for task in background:
         task.cancel()
     await asyncio.wait(background)
     await assembly.close()

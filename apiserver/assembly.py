@@ -27,7 +27,6 @@ from apiserver.extensions.conversion import Converter
 from apiserver.extensions.keeper import Keeper
 from apiserver.extensions.kinds import CustomKinds
 from apiserver.flowcontrol import dumps
-from apiserver.flowcontrol.gate import in_flight_metrics
 from apiserver.flowcontrol.parts import FlowControl
 from apiserver.health import ApiserverHealth, Check, PostStart, logs_are_written, ping
 from apiserver.kubernetes_service import KubernetesService
@@ -145,7 +144,7 @@ class Assembly:
         elsewhere, gate = self._aggregation.elsewhere, self._flows.gate
         live |= dumps.pages(gate) if gate else {}
         api = server(core, remembered, authorizer, shell, limits, elsewhere, gate)
-        publish(in_flight_metrics(api.in_flight, clock.monotonic))
+        publish(partial(api.in_flight.families, clock.monotonic))
         self.app = dashboard.Front(api)
 
     def _core(self, signed: Tokens, authorizer: Authorizer, rng: Rng) -> Core:

@@ -7,8 +7,8 @@ import asyncio
 import copy
 import json
 import logging
-from collections.abc import Awaitable, Iterable, Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 from apimachinery import Obj
@@ -20,6 +20,7 @@ from apiserver.flowcontrol.keeping import wanted_objects
 from apiserver.ports import Objects
 from component_base.clock import Clock
 from component_base.flags import Values
+from component_base.tasks import all_of, for_each
 from kinds.rbac.reconciling import binds_another_role, merged
 from kinds.resources import require
 
@@ -39,7 +40,7 @@ PRIORITY_CLASSES = (
 )
 TRUST = ("kube-system", "extension-apiserver-authentication")
 KEEP_SECONDS = 20.0
-AT_ONCE = 32  # writes in flight: enough to share fdatasyncs, few enough to leave room for early clients
+AT_ONCE = 32  # roles in flight: enough to share fdatasyncs, few enough to leave room for early clients
 
 
 async def run(values: Values, objects: Objects, are_there: bool = False) -> None:
@@ -51,12 +52,10 @@ async def run(values: Values, objects: Objects, are_there: bool = False) -> None
         await objects.synced(rbac_resource(plural))
     if not are_there:
         await asyncio.gather(*(objects.ensure(require("v1", "namespaces"), namespace(name)) for name in NAMESPACES))
-        await _bounded(
-            [
-                *(reconcile(objects, obj) for obj in _roles()),
-                *(objects.ensure(flow_control(plural), obj) for plural, obj in wanted_objects()),
-                *(ensure_priority_class(objects, *entry) for entry in PRIORITY_CLASSES),
-            ]
+        await all_of(
+            for_each(_roles(), partial(reconcile, objects), AT_ONCE),
+            *(objects.ensure(flow_control(plural), obj) for plural, obj in wanted_objects()),
+            *(ensure_priority_class(objects, *entry) for entry in PRIORITY_CLASSES),
         )
     await _publish_trust(values, objects)
 
@@ -73,14 +72,12 @@ async def _publish_trust(values: Values, objects: Objects) -> None:
         await objects.update(info, kube_system, name, lambda current: _with_trust(current, trust))
 
 
-def _roles() -> Iterator[Obj]:
+def _roles() -> list[Obj]:
     """All roles and bindings."""
     from apiserver.authz.roles import namespaces
 
-    for entry in (*CLUSTER_ROLES, *namespaces.CONTROLLER_ROLES, *namespaces.NAMESPACE_ROLES):
-        yield entry.as_object()
-    for binding in namespaces.BINDINGS:
-        yield binding.as_object()
+    roles = *CLUSTER_ROLES, *namespaces.CONTROLLER_ROLES, *namespaces.NAMESPACE_ROLES
+    return [role.as_object() for role in roles] + [binding.as_object() for binding in namespaces.BINDINGS]
 
 
 async def keep(values: Values, objects: Objects, clock: Clock) -> None:
@@ -93,18 +90,6 @@ async def keep(values: Values, objects: Objects, clock: Clock) -> None:
             await _publish_trust(values, objects)
         except (StatusError, OSError) as error:
             log.warning("keeping the cluster's own namespaces and authorities: %s; trying again", error)
-
-
-async def _bounded(work: Iterable[Awaitable[None]]) -> None:
-    limit = asyncio.Semaphore(AT_ONCE)
-
-    async def one(item: Awaitable[None]) -> None:
-        async with limit:
-            await item
-
-    async with asyncio.TaskGroup() as group:
-        for item in work:
-            group.create_task(one(item))
 
 
 async def ensure_priority_class(objects: Objects, name: str, value: int, description: str) -> None:

@@ -10,6 +10,7 @@ import ctypes
 import logging
 import math
 import os
+import re
 import signal
 import socket
 import subprocess
@@ -188,6 +189,7 @@ class Others:
 
 
 ASK_SECONDS = 2.0
+_SAMPLE = re.compile(r"([\w:]+)(\{?)(.*)")
 
 
 async def answer_others(worker: Worker) -> asyncio.Server | None:
@@ -236,27 +238,12 @@ async def _ask(worker: Worker, index: int) -> str:
 
 
 def merge(texts: Iterable[tuple[int, str]]) -> str:
-    """Groups samples by metric name, as the format demands."""
+    """Labels samples with their worker, and groups them by metric name, as the format demands."""
     families: dict[str, list[str]] = {}
     for index, text in texts:
-        family: list[str] = []
-        fresh = False
-        for line in text.splitlines():
-            if line.startswith("# HELP "):
-                name = line.split(" ", 3)[2]
-                fresh = name not in families
-                family = families.setdefault(name, [])
-            if line.startswith("#"):
-                if fresh:
-                    family.append(line)
-            elif line:
-                family.append(_labelled(line, index))
+        for block in f"\n{text}".split("\n# HELP ")[1:]:
+            lines = f"# HELP {block}".splitlines()
+            family = families.setdefault(block.split(maxsplit=1)[0], [line for line in lines if line.startswith("#")])
+            for name, brace, rest in (found.groups() for found in map(_SAMPLE.match, lines) if found):
+                family.append(f'{name}{{worker="{index}"{"," if brace else "}"}{rest}')
     return "".join(f"{line}\n" for family in families.values() for line in family)
-
-
-def _labelled(line: str, index: int) -> str:
-    name, brace, rest = line.partition("{")
-    if brace and " " not in name:
-        return f'{name}{{worker="{index}",{rest}'
-    name, _, value = line.partition(" ")
-    return f'{name}{{worker="{index}"}} {value}'

@@ -7,7 +7,7 @@ import signal
 import socket
 from pathlib import Path
 
-from component_base.linux import process_descriptor
+from component_base.linux import connected, process_descriptor
 
 
 def text_of(path: Path) -> str:
@@ -45,11 +45,9 @@ def children(pid: int) -> list[int]:
 
 def server_of(path: str) -> int:
     """The id of the process that listens on a unix socket; 0 if none does, or if too many connections wait for it."""
-    with socket.socket(socket.AF_UNIX) as probe:
-        probe.setblocking(False)
-        if probe.connect_ex(path) != 0:
-            return 0
+    with contextlib.suppress(OSError), connected(path) as probe:
         return probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED)  # the id is the first number of the answer
+    return 0
 
 
 def wait_for_foreign(pid: int, *, reap: bool = False) -> asyncio.Future[str]:

@@ -99,7 +99,6 @@ class SchedulerService:
         #: How many bindings are being written, and whether there is room for a new batch of them.
         self._writing = 0
         self._room = asyncio.Event()
-        self._room.set()
         #: How many may be: the moving average of what LEAST_RATE needs (Little's law).
         self._window = float(MAX_WRITING)
         self._namespaces: Informer[Namespace] = informers.of("/api/v1/namespaces", Namespace)
@@ -209,7 +208,6 @@ class SchedulerService:
     async def run(self) -> None:
         while True:
             self._wake.clear()
-            await self._room.wait()
             if await self._decide_some():
                 await asyncio.sleep(0)  # lets watches and bindings continue
             else:
@@ -230,6 +228,7 @@ class SchedulerService:
                 return False
             await self.schedule(waiting)
         self._room.clear()
+        await self._room.wait()
         return True
 
     def _written(self) -> None:

@@ -313,19 +313,14 @@ def _of_new(info: ResourceInfo, obj: dict[str, Any]) -> Fields:
     text = content([info.api_version, info.kind, obj]) if info.custom is None else b""
     found = _of_alike.get(text) if text else None
     if found is None:
-        found = fieldset.in_order(_created(info, obj))
+        try:
+            new = granular.compare(empty_object(root(info)), obj, root(info)).without(ignored(info, ""))
+        except granular.KeyMissing:
+            return {}
+        found = fieldset.in_order(strip(fieldset.union(new.modified, new.added)))
         if text:
             _of_alike.keep(text, found)
     return found
-
-
-def _created(info: ResourceInfo, obj: dict[str, Any]) -> Fields:
-    typed = root(info)
-    try:
-        found = granular.compare(empty_object(typed), obj, typed).without(ignored(info, ""))
-    except granular.KeyMissing:
-        return {}
-    return strip(fieldset.union(found.modified, found.added))
 
 
 def _outline(obj: dict[str, Any]) -> dict[str, Any]:

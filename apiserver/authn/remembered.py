@@ -64,7 +64,7 @@ class RememberedIdentities:
             result = ERROR if user is None else SUCCESS
             return user
         finally:
-            looked_at(result, self._clock.monotonic() - began)
+            _durations[result].observe(self._clock.monotonic() - began)
 
     def _forwarded(self, headers: Mapping[str, str]) -> bool:
         if not self._names.isdisjoint(headers):
@@ -86,10 +86,6 @@ _durations = {result: Distribution(BUCKETS) for result in (SUCCESS, ERROR)}
 def recognised(name: str) -> None:
     """Counts one request."""
     _users.add(name if name in _NAMES else "email_id" if "@" in name else "other")
-
-
-def looked_at(result: str, seconds: float) -> None:
-    _durations[result].observe(seconds)
 
 
 @publish

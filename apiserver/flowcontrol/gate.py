@@ -152,12 +152,8 @@ class InFlight:
             self._turn(at)
         return [max(pair) for pair in zip(self._before, self._most, strict=True)]
 
-
-def in_flight_metrics(in_flight: InFlight, monotonic: Callable[[], float]) -> Callable[[], Iterator[Family]]:
-    def families() -> Iterator[Family]:
-        reads, writes = in_flight.most(monotonic())
+    def families(self, monotonic: Callable[[], float]) -> Iterator[Family]:
+        reads, writes = self.most(monotonic())
         samples = ('request_kind="readOnly"', reads), ('request_kind="mutating"', writes)
         about = "The most requests at a time in the last second"
         yield Family("apiserver_current_inflight_requests", "gauge", about, samples)
-
-    return families

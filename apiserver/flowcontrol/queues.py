@@ -90,8 +90,7 @@ class Level:
         self._advance(now)
         self.limit = limit
         self.shape = shape
-        for index in range(len(self.queues), shape.queues):
-            self.queues.append(Queue(index))
+        self.queues += map(Queue, range(len(self.queues), shape.queues))
         while len(self.queues) > shape.queues and not (self.queues[-1].waiting or self.queues[-1].executing):
             self.queues.pop()
         self.dispatch(now)
@@ -99,7 +98,7 @@ class Level:
     # -- Requests
 
     def arrive(self, hand: tuple[int, ...], seats: int, now: float) -> Ticket:
-        """The request's place; its state tells whether the request may start now. Raises Refused."""
+        """The request's place; its state tells whether the request may start now. Raises QueuesFull."""
         self._advance(now)
         if self.limit is None or not hand:
             if not self._fits(seats):

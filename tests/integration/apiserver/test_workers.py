@@ -15,6 +15,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from prometheus_client.parser import text_string_to_metric_families
 
 from apiserver.workers import NICENESS, VARIABLE, listening
 from bench import lean_http
@@ -179,6 +180,10 @@ def test_workers_agree_and_are_counted_apart(tmp_path: Path, store: Store) -> No
         eventually(lambda: server.text().count("serving https://") == 2)
         first, second = workers_of(server, 2).values()
         assert asked(first).keys() == asked(second).keys() == {"0", "1"}
+        families = list(text_string_to_metric_families(first.get("/metrics").text))
+        assert len({(one.name, one.type) for one in families}) == len(families)
+        [memory] = [one for one in families if one.name == "process_resident_memory_bytes"]
+        assert [one.labels for one in memory.samples] == [{"worker": "0"}, {"worker": "1"}]
         for number in range(20):
             path = f"{PATH}/agree-{number}"
             assert first.post(PATH, json=config_map(f"agree-{number}")).status_code == 201

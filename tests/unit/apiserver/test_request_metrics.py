@@ -124,7 +124,7 @@ async def test_credentials_are_counted_whether_they_are_remembered_or_not(monkey
     monkeypatch.setattr(
         authn_metrics, "_durations", {result: Distribution(authn_metrics.BUCKETS) for result in ("success", "error")}
     )
-    authn_metrics.looked_at("success", 0.5)
+    authn_metrics._durations["success"].observe(0.5)
     for name in ("admin", "admin", "a@example.com", "somebody"):
         authn_metrics.recognised(name)
     text = text_of([*authn_metrics.families(), *authn_metrics._users._families()])

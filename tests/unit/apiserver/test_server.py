@@ -16,6 +16,7 @@ from apiserver.ports import AccessDecision, Attributes, Credentials, User
 from apiserver.request.exchange import Exchange
 from apiserver.server import MASTERS, ApiServer, RequestLimits
 from component_base.clock import SystemClock
+from tests.manual_clock import ManualClock
 
 
 class Everybody:
@@ -85,6 +86,19 @@ async def test_who_takes_too_long_is_told_so() -> None:
         await server(0.001)(asking.scope, asking.receive, asking.send)
     assert asking.sent[0]["status"] == 504
     assert orjson.loads(asking.sent[1]["body"])["reason"] == "Timeout"
+
+
+async def test_a_flood_of_slow_requests_is_none_of_the_log(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("apiserver.server.SLOW_SECONDS", 0)
+    caplog.set_level(logging.INFO)
+    core: Any = SimpleNamespace(clock=ManualClock(), traffic=SimpleNamespace(is_on=False))
+    app, asking = ApiServer(core, Somebody(), Somebody(), AsyncMock(), RequestLimits()), Asking("/slow")
+    for seconds in (0, 0, 0, 1, 0):
+        core.clock.advance(seconds)
+        await app(asking.scope, asking.receive, asking.send)
+    assert len(caplog.messages) == 2
 
 
 async def test_clients_may_want_an_answer_sooner() -> None:

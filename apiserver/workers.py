@@ -106,6 +106,7 @@ def started_by_another() -> Worker | None:
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     if os.getppid() != worker.parent:
         sys.exit("the first worker has ended")
+    signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # a terminal may stop a background group that writes to it
     os.nice(worker.niceness)
     return worker
 
@@ -221,7 +222,7 @@ async def exposition(worker: Worker) -> bytes:
         return await asyncio.to_thread(metrics.exposition)
     indexes = await asyncio.to_thread(listening, worker.sockets)
     answers = await asyncio.gather(*(_ask(worker, index) for index in indexes))
-    return merge((index, text) for index, text in zip(indexes, answers, strict=True) if text).encode()
+    return (await asyncio.to_thread(merge, zip(indexes, answers, strict=True))).encode()
 
 
 async def _ask(worker: Worker, index: int) -> str:

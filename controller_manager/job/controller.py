@@ -83,12 +83,12 @@ class JobController(Controller):
         found = ending(tally)
         lost_index = indexes.text(tally.failed_indexes) != (job.status.failedIndexes or "")
         may_end = found is not None or (lost_index and job.spec.maxFailedIndexes is not None)
-        if not (may_end and tally.active and (tally.new_failed or tally.new_succeeded)):
-            backoff.decided_at = None
-        else:
+        if may_end and tally.active and (tally.new_failed or tally.new_succeeded):
             backoff.decided_at = now if backoff.decided_at is None else backoff.decided_at
             if (wait := backoff.decided_at + TOGETHER_SECONDS - now) > 0:
                 return Plan([claims], wait)
+        if found is None:  # the next pod that ends has a second of its own
+            backoff.decided_at = None
         wanted = Moves()
         if found is None and job.metadata.deletionTimestamp is None and not claims:
             wanted = moves(tally, owner, backoff)

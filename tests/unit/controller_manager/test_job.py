@@ -212,6 +212,16 @@ def test_no_index_begins_between_those_that_fail_in_the_same_second(rounds: int)
     assert (jobs.counts(), len(jobs.pods)) == ((0, 0, 2 * rounds), 2 * rounds)
 
 
+def test_each_lost_index_has_its_own_second() -> None:
+    jobs = Jobs(parallelism=4, completions=9, completionMode="Indexed", backoffLimitPerIndex=0, maxFailedIndexes=1)
+    jobs.settle(KEY)
+    for name in list(jobs.pods)[:2]:
+        jobs.finish(name, "Failed")
+        assert jobs.step(KEY).requeue_after == 1
+        jobs.now += 1
+        jobs.step(KEY)
+
+
 def test_restarts_count_where_containers_are_restarted() -> None:
     jobs = Jobs(backoffLimit=2)
     template = job()["spec"]["template"]

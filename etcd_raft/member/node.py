@@ -93,7 +93,7 @@ class RaftNode:
         self._proposals = Proposals(replica, clock, options.request_seconds, first_number, self._wake)
         lease = LeaderLease(self._raw, options.tick_seconds)
         self._reads = ReadRounds(replica.member_id, first_number, self._raw.read_index, lease)
-        self._snapshotter = Snapshotter(replica, options.snapshots, self._disk.run)
+        self._snapshotter = Snapshotter(replica, options.snapshots, self._disk, clock)
         self._tasks = asyncio.TaskGroup()
         self._callbacks: list[LeadershipCallback] = []
         self._announced: tuple[bool, int] = (False, 0)
@@ -538,7 +538,8 @@ class RaftNode:
 
     async def write_snapshot(self) -> None:
         # A task of the node's own: if a client's were cancelled, the loop would write the log beside the thread.
-        if problem := await asyncio.shield(self._tasks.create_task(self._snapshotter.write(), name="snapshot")):
+        writing = self._tasks.create_task(self._snapshotter.write(is_awaited=True), name="snapshot")
+        if problem := await asyncio.shield(writing):
             raise unavailable(f"cannot write a snapshot: {problem}")
 
     def is_removed_member(self, member: int) -> bool:

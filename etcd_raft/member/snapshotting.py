@@ -6,16 +6,21 @@ durable, the log gets a marker for it, and only then are older segments and entr
 
 import asyncio
 import logging
-from collections.abc import Awaitable, Callable, Generator
+from collections.abc import Generator
 from dataclasses import dataclass
 
+from component_base.clock import Clock
 from component_base.tasks import to_thread_to_the_end
+from etcd_raft.member.logdisk import LogDisk
 from etcd_raft.member.replica import Replica
 
 log = logging.getLogger(__name__)
 
 #: The pause after a snapshot that could not be written.
 RETRY_TICKS = 50
+#: While clients write, a snapshot rests after each slice, as PostgreSQL spreads its checkpoints: at full speed it takes
+#: a core and the disk from them. It still grows so many times as fast as the log, or the disk would fill.
+REST_SECONDS, LEAD = 0.1, 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,6 +34,8 @@ class SnapshotPolicy:
     log_bytes: int = 128 << 20
     #: After so many times `entries`, a snapshot is due for any size of the state.
     patience: int = 10
+    #: So much of a snapshot is written without a rest.
+    burst_bytes: int = 16 << 20
 
     def is_due(self, entries: int, log_bytes: int, last_size: int) -> bool:
         if log_bytes >= max(self.log_bytes, last_size) or entries >= self.patience * self.entries:
@@ -37,14 +44,10 @@ class SnapshotPolicy:
 
 
 class Snapshotter:
-    """`on_disk` runs a function on the thread that owns the write-ahead log."""
-
-    def __init__(
-        self, replica: Replica, policy: SnapshotPolicy, on_disk: Callable[[Callable[[], None]], Awaitable[None]]
-    ) -> None:
-        self._replica = replica
-        self._policy = policy
-        self._on_disk = on_disk
+    def __init__(self, replica: Replica, policy: SnapshotPolicy, disk: LogDisk, clock: Clock) -> None:
+        self._replica, self._policy, self._disk, self._clock = replica, policy, disk, clock
+        #: Clients that wait for a snapshot.
+        self._waiting = 0
         self._base_index = replica.applied_index
         self._turn = asyncio.Lock()
         self._pause = 0
@@ -61,8 +64,9 @@ class Snapshotter:
         is_due = entries > 0 and self._policy.is_due(entries, replica.bytes_since_snapshot, replica.snapshot_bytes)
         return (is_due or replica.raw.wants_snapshot) and not self.is_running and self._pause <= 0
 
-    async def write(self) -> str:
+    async def write(self, *, is_awaited: bool = False) -> str:
         """Writes one snapshot. Returns why it could not: the old one stays valid, and the next try follows later."""
+        self._waiting += is_awaited
         async with self._turn:
             try:
                 if self._replica.applied_index > self._replica.snapshot_index or self._replica.raw.wants_snapshot:
@@ -71,6 +75,8 @@ class Snapshotter:
                 log.error("cannot write a snapshot, the log keeps growing meanwhile: %s", problem)
                 self._pause = RETRY_TICKS
                 return str(problem)
+            finally:
+                self._waiting -= is_awaited
         return ""
 
     async def _write(self) -> None:
@@ -80,9 +86,15 @@ class Snapshotter:
         slices = replica.state_machine.snapshot()
         chunk = next(slices, None)  # the generator reads the state only from here on
         writer = await asyncio.to_thread(replica.storage.create_snapshot, meta, roster)
+        written = logged = 0
         try:
             while chunk is not None:
                 await to_thread_to_the_end(writer.write, chunk)
+                written, before, logged = written + len(chunk), logged, replica.bytes_since_snapshot
+                # After a newer one from the leader, this one keeps a second state in memory.
+                is_urgent = self._waiting or replica.raw.wants_snapshot or replica.snapshot_index > meta.index
+                if logged > before and written > self._policy.burst_bytes + LEAD * logged and not is_urgent:
+                    await self._clock.sleep(REST_SECONDS)
                 chunk = next(slices, None)
             file = await to_thread_to_the_end(writer.finish)
         except BaseException:
@@ -93,7 +105,7 @@ class Snapshotter:
                 slices.close()  # the state machine may keep history until the generator is closed
         if meta.index > replica.snapshot_index:  # otherwise it replaces a damaged file, or the leader sent a newer one
             sent = {one.pending_snapshot for one in replica.raw.progress.values()}
-            await self._on_disk(lambda: replica.storage.mark_snapshot(meta, sent))
+            await self._disk.run(lambda: replica.storage.mark_snapshot(meta, sent))
             replica.snapshot_bytes = file.size
         replica.snapshot_is_durable(meta)
         log.info("wrote a snapshot of %d bytes up to entry %d", file.size, meta.index)

@@ -241,7 +241,7 @@ class Life:
             request_seconds=4.0,
             name=f"m{host.member:x}",
             client_urls=(f"http://m{host.member:x}:2",),
-            snapshots=SnapshotPolicy(entries=stack.snapshot_every, log_bytes=1 << 30, patience=1),
+            snapshots=SnapshotPolicy(entries=stack.snapshot_every, log_bytes=1 << 30, patience=1, burst_bytes=0),
             seeds=host.joins or (),
         )
         self.node = RaftNode(self.replica, self.transport, self.clock, stack.rng, options)

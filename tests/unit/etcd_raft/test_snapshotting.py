@@ -1,0 +1,74 @@
+"""A large snapshot leaves processor and disk to clients, unless something waits for it."""
+
+import asyncio
+from collections.abc import AsyncIterator, Iterator
+from dataclasses import dataclass, field
+
+import pytest
+
+from etcd_raft.member.snapshotting import LEAD, SnapshotPolicy, Snapshotter
+from tests.manual_clock import ManualClock
+from tests.unit.etcd_raft.members import Crew
+
+SLICES, SLICE_BYTES, BURST = 20, 1000, 5
+
+
+@dataclass
+class Rests(ManualClock):
+    """Rests take no time, and are counted."""
+
+    count: int = 0
+    begun: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def sleep(self, seconds: float) -> None:
+        self.count += 1
+        self.begun.set()
+
+
+@pytest.fixture
+async def crew() -> AsyncIterator[Crew]:
+    async with Crew(1) as one:
+        yield one
+
+
+def beside_writes(crew: Crew, logged: int, rests: Rests) -> Snapshotter:
+    """The log grows by so many bytes during each slice."""
+    replica = crew.leader._replica
+
+    def slices() -> Iterator[bytes]:
+        for _ in range(SLICES):
+            replica.bytes_since_snapshot += logged
+            yield bytes(SLICE_BYTES)
+
+    crew.machines[1].snapshot = slices  # type: ignore[method-assign]
+    return Snapshotter(replica, SnapshotPolicy(burst_bytes=BURST * SLICE_BYTES), crew.leader._disk, rests)
+
+
+@pytest.mark.parametrize(("logged", "count"), [(0, 0), (1, SLICES - BURST), (SLICE_BYTES // LEAD, 0)])
+async def test_it_rests_while_clients_write_but_stays_ahead_of_the_log(crew: Crew, logged: int, count: int) -> None:
+    assert await beside_writes(crew, logged, rests := Rests()).write() == ""
+    assert rests.count == count
+
+
+@pytest.mark.parametrize("reason", ["a client waits", "a follower waits", "the leader sent a newer one"])
+async def test_it_stops_resting(crew: Crew, reason: str) -> None:
+    replica, snapshotter = crew.leader._replica, beside_writes(crew, 1, rests := Rests())
+    writing = asyncio.ensure_future(snapshotter.write())
+    await rests.begun.wait()
+    if reason == "a client waits":
+        await snapshotter.write(is_awaited=True)
+    elif reason == "a follower waits":
+        replica.raw.wants_snapshot = True
+    else:
+        replica.snapshot_index = replica.applied_index + 1
+    assert await writing == ""
+    assert rests.count == 1
+
+
+async def test_it_rests_again_after_a_defragmentation(crew: Crew) -> None:
+    snapshotter = beside_writes(crew, 1, rests := Rests())
+    await snapshotter.write(is_awaited=True)
+    assert rests.count == 0
+    await crew.leader.propose(b"more")
+    await snapshotter.write()
+    assert rests.count == SLICES - BURST

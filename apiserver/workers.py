@@ -42,8 +42,6 @@ BUSY = 0.7
 #: The last core is for the store and the other services, unless the workers are busy for so many looks. To wait until
 #: they are full would be too late: each connection that moves costs a handshake.
 BUSY_LOOKS = 6
-#: Its worker only gets what the others leave. With an equal share, it would take CPU from the one that has the nodes.
-NICENESS = 5
 #: The last one ends when the others could do all of the work in this part of their time, for so many looks.
 QUIET, QUIET_LOOKS = 0.2, 120
 #: How often workers compare their loads, and how many times the mean each puts up with.
@@ -62,7 +60,6 @@ class Worker(msgspec.Struct, frozen=True):
     loads: int = -1
     port: int = 0
     parent: int = 0
-    niceness: int = 0
 
     @property
     def is_first(self) -> bool:
@@ -106,8 +103,6 @@ def started_by_another() -> Worker | None:
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGTERM)
     if os.getppid() != worker.parent:
         sys.exit("the first worker has ended")
-    signal.signal(signal.SIGTTOU, signal.SIG_IGN)  # a terminal may stop a background group that writes to it
-    os.nice(worker.niceness)
     return worker
 
 
@@ -161,15 +156,13 @@ class Others:
     def _start(self, worker: Worker) -> subprocess.Popen[bytes]:
         """With the command line of this process."""
         environment = os.environ | {VARIABLE: msgspec.json.encode(worker).decode()}
-        # Ctrl-C in a terminal is for this process alone, which then ends the others. No new session, since Linux
-        # only heeds niceness within one (autogroups, sched(7)).
-        return subprocess.Popen(sys.orig_argv, env=environment, process_group=0, pass_fds=[worker.loads])
+        # Ctrl-C in a terminal is for this process alone, which then ends the others. And Linux may give each session
+        # one share of a busy host (autogroups, sched(7)): workers need one each, like the other services.
+        return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True, pass_fds=[worker.loads])
 
     async def _run(self, index: int) -> None:
         """Starts the worker, again and again."""
-        count = max(index + 1, self._least)
-        niceness = NICENESS if self._least < count >= len(os.sched_getaffinity(0)) else 0
-        worker = replace(self._first, index=index, count=count, parent=os.getpid(), niceness=niceness)
+        worker = replace(self._first, index=index, count=max(index + 1, self._least), parent=os.getpid())
         while True:
             process = self._start(worker)
             self._used[process.pid] = 0.0

@@ -16,6 +16,8 @@ if __name__ == "__main__":
     if which in ("-h", "--help"):
         print(__doc__)
         sys.exit()
+    for number in (signal.SIGTERM, signal.SIGHUP):  # services in their own sessions would not get these
+        signal.signal(number, lambda *_: signal.raise_signal(signal.SIGINT))
     try:
         importlib.import_module("bench." + {"sched": "scheduling"}.get(which, which)).main()
     except KeyboardInterrupt:

@@ -35,8 +35,7 @@ def confine(plane: Plane, cores: int, part: float) -> None:
     tree.ensure(GROUP, PodCgroup(MAX_SHARES, quota * cores))
     for number, pid in enumerate(pids):
         alone = f"{GROUP}/{0 if upstream else number}"
-        shares = MAX_SHARES / 1.25 ** max(0, os.getpriority(os.PRIO_PROCESS, pid))  # as Linux weighs niceness
-        tree.ensure(alone, PodCgroup(int(shares), quota * (cores if upstream else 1)))
+        tree.ensure(alone, PodCgroup(MAX_SHARES, quota * (cores if upstream else 1)))
         (tree.mount / ("cpu" if tree.version == 1 else "") / alone[1:] / "cgroup.procs").write_text(str(pid))
 
 

@@ -14,6 +14,7 @@ import argparse
 import asyncio
 import gc
 import itertools
+import os
 import time
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable
@@ -121,12 +122,12 @@ class Load:
     async def kubelet(self, node: int, connection: LeanConnection) -> None:
         told: set[str] = set()
         async for event in connection.watch(f"/api/v1/pods?fieldSelector=spec.nodeName%3Dn{node}"):
-            pod = msgspec.convert(event["object"], Pod)
+            pod = _decode(event.object)
             path, uid = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}", pod.metadata.uid
-            if event["type"] == "DELETED":
+            if event.type == "DELETED":
                 told.discard(uid)
             elif pod.metadata.deletionTimestamp is not None:
-                if event["object"]["metadata"]["deletionGracePeriodSeconds"]:  # 0 is the echo of its own request
+                if pod.metadata.deletionGracePeriodSeconds:  # 0 is the echo of its own request
                     await self.ask("delete a pod", "DELETE", path, {"gracePeriodSeconds": 0}, node)
             elif uid not in told:
                 told.add(uid)
@@ -158,7 +159,7 @@ class Load:
 
     async def proxy(self, connection: LeanConnection) -> None:
         async for event in connection.watch(SLICES):
-            for endpoint in event["object"].get("endpoints") or ():
+            for endpoint in msgspec.json.decode(event.object).get("endpoints") or ():
                 self.reached(endpoint["targetRef"]["name"], "proxied")
 
     async def read_and_write(self, number: int) -> None:
@@ -254,6 +255,7 @@ def main() -> None:
         # Or nodes that renew their Leases late are given up, with all their pods.
         patience = f"--node-monitor-grace-period={50 * given.slower}s"
         workers = [] if upstream else [f"--most-workers={CORES if given.slower > 1 else 0}"]  # as under `skiff up`
+        os.environ["SKIFF_TEST_SESSIONS"] = "" if upstream else "own"  # a share for each thread that computes
         with started(upstream, patience, serving=workers) as plane:
             plane.start_scheduler()
             who = f"{nodes} nodes, {'upstream' if upstream else 'ours'}"

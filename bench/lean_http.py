@@ -5,7 +5,6 @@ would measure httpx instead. Only answers with a Content-Length or in chunks are
 """
 
 import asyncio
-import json
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -14,9 +13,12 @@ from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
 
+import orjson
+
 from apimachinery.decode import JSON, PROTOBUF
 from component_base.tasks import for_each
 from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import WatchEvent, decode_event
 
 
 @dataclass
@@ -31,7 +33,7 @@ class LeanConnection:
         """Bytes are protobuf, and their sender prefers that in answers, as client-go does."""
         content, kind = body or b"", f"Content-Type: {PROTOBUF}\r\nAccept: {PROTOBUF}, {JSON}\r\n" if body else ""
         if not isinstance(body, bytes | None):
-            content, kind = json.dumps(body).encode(), f"Content-Type: {content_type}\r\n"
+            content, kind = orjson.dumps(body), f"Content-Type: {content_type}\r\n"
         head = f"{method} {path} HTTP/1.1\r\nHost: {self.host}\r\n{kind}Content-Length: {len(content)}\r\n\r\n"
         return head.encode() + content
 
@@ -76,7 +78,7 @@ class LeanConnection:
         await self.length(request.replace(b"\r\n", f"\r\nAccept: {PROTOBUF}, {JSON}\r\n".encode(), 1))
         raise RuntimeError(f"the server has ended a watch of {path}: the load would be too light from here on")
 
-    async def watch(self, path: str) -> AsyncIterator[dict[str, Any]]:
+    async def watch(self, path: str) -> AsyncIterator[WatchEvent]:
         """Events until the server ends the watch."""
         self.writer.write(self.prepared("GET", f"{path}&watch=true&timeoutSeconds=3600"))
         head, rest = await self.reader.readuntil(b"\r\n\r\n"), b""
@@ -84,7 +86,8 @@ class LeanConnection:
         while size := int(await self.reader.readline(), 16):
             *lines, rest = (rest + (await self.reader.readexactly(size + 2))[:-2]).split(b"\n")
             for line in lines:
-                yield json.loads(line)
+                event = decode_event(line)
+                yield WatchEvent(event.type, bytes(event.object))
 
 
 Request = Callable[[LeanConnection, int], bytes]

@@ -59,7 +59,7 @@ class _Event(msgspec.Struct):
     object: msgspec.Raw
 
 
-_decode_event = msgspec.json.Decoder(_Event).decode
+decode_event = msgspec.json.Decoder(_Event).decode
 
 
 class RestResponse(NamedTuple):
@@ -197,7 +197,7 @@ class RestClient:
         try:
             await _accepted(reply)
             async for line in _lines(reply, rest_seconds if self.rests else 0.0):
-                event = _decode_event(line)
+                event = decode_event(line)
                 yield WatchEvent(event.type, bytes(event.object))
         finally:
             await reply.close()

@@ -69,10 +69,16 @@ class Running:
 
 
 def launch(name: str, argv: list[str], folder: Path) -> Running:
+    """With SKIFF_TEST_SESSIONS=own, the process has its own session, as under `skiff up`: Linux may share a full host
+    among sessions (sched(7)). Signals of the terminal then no longer reach it.
+    """
+    is_apart = os.environ.get("SKIFF_TEST_SESSIONS") == "own"
     folder.mkdir(parents=True, exist_ok=True)
     log = folder / f"{name}.log"
     with log.open("wb") as output:
-        process = subprocess.Popen(argv, stdout=output, stderr=subprocess.STDOUT, cwd=folder, env=dict(os.environ))
+        process = subprocess.Popen(
+            argv, stdout=output, stderr=subprocess.STDOUT, cwd=folder, env=dict(os.environ), start_new_session=is_apart
+        )
     return Running(name, process, log)
 
 

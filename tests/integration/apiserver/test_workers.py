@@ -17,7 +17,7 @@ import httpx
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
-from apiserver.workers import NICENESS, VARIABLE, listening
+from apiserver.workers import VARIABLE, listening
 from bench import lean_http
 from kubeclient.kubeconfig import KubeConfig
 from tests.integration.apiserver.test_verbs import config_map
@@ -233,8 +233,8 @@ def test_workers_come_and_go_with_the_load(tmp_path: Path, store: Store) -> None
         other, going_on = workers_of(server, 2)["1"], threading.Event()
         variables = Path(f"/proc/{children(server)[0]}/environ").read_text().split("\0")
         [about] = [one.partition("=")[2] for one in variables if one.startswith(VARIABLE)]
-        assert os.getpriority(os.PRIO_PROCESS, children(server)[0]) == min(19, os.nice(0) + NICENESS)
-        assert os.getsid(children(server)[0]) == os.getsid(server.process.pid), "or else niceness means nothing"
+        assert os.getpriority(os.PRIO_PROCESS, children(server)[0]) == os.nice(0), "or a busy host starves its clients"
+        assert os.getsid(children(server)[0]) != os.getsid(server.process.pid), "or both get one share of it"
 
         def body() -> Iterator[bytes]:
             yield b" "

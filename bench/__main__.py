@@ -17,7 +17,7 @@ if __name__ == "__main__":
         print(__doc__)
         sys.exit()
     for number in (signal.SIGTERM, signal.SIGHUP):  # services in their own sessions would not get these
-        signal.signal(number, lambda *_: signal.raise_signal(signal.SIGINT))
+        signal.signal(number, signal.default_int_handler)
     try:
         importlib.import_module("bench." + {"sched": "scheduling"}.get(which, which)).main()
     except KeyboardInterrupt:

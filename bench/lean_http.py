@@ -85,8 +85,7 @@ class LeanConnection:
         assert head.startswith(b"HTTP/1.1 200"), head[:40]
         while size := int(await self.reader.readline(), 16):
             *lines, rest = (rest + (await self.reader.readexactly(size + 2))[:-2]).split(b"\n")
-            for line in lines:
-                event = decode_event(line)
+            for event in map(decode_event, lines):
                 yield WatchEvent(event.type, bytes(event.object))
 
 

@@ -5,6 +5,7 @@ controllers do, and deletes all of it.
 """
 
 import asyncio
+import itertools
 from collections.abc import Awaitable, Callable
 
 from apimachinery.errors import StatusError
@@ -53,22 +54,20 @@ async def work(client: RestClient, size: int) -> None:
 
 
 async def each(names: list[str], work: Callable[[str], Awaitable[object]]) -> None:
-    await for_each(names, lambda name: patiently(work, name), SENDERS)
-
-
-async def patiently(work: Callable[[str], Awaitable[object]], name: str) -> None:
     """Tries again if a busy machine could not answer in time; the first try may have done its work after all."""
-    tried = False
-    while True:
-        try:
-            await work(name)
-            return
-        except StatusError as error:
-            if tried and error.code in (404, 409):
+
+    async def patiently(name: str) -> None:
+        for tries in itertools.count():
+            try:
+                await work(name)
                 return
-            if error.code < 500:
-                raise
-            tried = True
+            except StatusError as error:
+                if tries and error.code in (404, 409):
+                    return
+                if error.code < 500:
+                    raise
+
+    await for_each(names, patiently, SENDERS)
 
 
 async def custom(client: RestClient, kind: str) -> None:

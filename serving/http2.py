@@ -175,7 +175,7 @@ class Http2Protocol(Http2Connection):
         if lengths or not ends:  # as HTTP/1.1 says that a body follows
             told = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
             scope["headers"] = [*scope["headers"], told]
-        if self.state.sends_away():
+        if self.state.sends_away(self):
             self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
         cycle = stream.cycle = Http2Cycle(stream, scope, True, ("expect", "100-continue") in headers)
         scope["extensions"]["skiff.answer"] = cycle

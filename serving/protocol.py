@@ -65,7 +65,7 @@ class ServiceState(ServerState):
         #: The part of the requests after which the client has to connect anew; it adds up to 1 for each of them.
         self.leaving_chance = self.leaving = 0.0
         #: So many more connections have to go, since other processes on this port have less to do.
-        self.surplus = 0
+        self.surplus = self._last_asker = 0
         #: The most unanswered requests at a time since it was set to 0.
         self.peak = 0
         #: Headers of every answer besides the date.
@@ -82,9 +82,11 @@ class ServiceState(ServerState):
             self._standing = (b"date", date), *self.more
         return self._standing
 
-    def sends_away(self) -> bool:
+    def sends_away(self, connection: object) -> bool:
         """Counts a request; True if its client has to connect anew afterwards."""
-        self.leaving = self.leaving % 1 + self.leaving_chance + (SURPLUS_CHANCE if self.surplus else 0)
+        # Requests in a row count once: a connection that has all of the load would only take it to the next process.
+        counts, self._last_asker = self.surplus and id(connection) != self._last_asker, id(connection)
+        self.leaving = self.leaving % 1 + self.leaving_chance + (SURPLUS_CHANCE if counts else 0)
         if self.leaving >= 1 and self.surplus:
             self.surplus -= 1
         return self.leaving >= 1
@@ -312,7 +314,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self._take(self._cycle(head, extensions, keep_alive, expects))
 
     def _cycle(self, head: Head, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool) -> Cycle:
-        if (self.state.leaving_chance or self.state.surplus) and self.state.sends_away():
+        if (self.state.leaving_chance or self.state.surplus) and self.state.sends_away(self):
             keep_alive = False
         scope = head.scope.copy()
         scope["extensions"] = extensions

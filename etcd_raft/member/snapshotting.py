@@ -52,17 +52,13 @@ class Snapshotter:
         self._turn = asyncio.Lock()
         self._pause = 0
 
-    @property
-    def is_running(self) -> bool:
-        return self._turn.locked()
-
     def tick(self) -> bool:
         """Whether a snapshot is due. One that a follower needs waits for no new entries: they may need its vote."""
         replica = self._replica
         self._pause -= 1
         entries = replica.applied_index - max(self._base_index, replica.snapshot_index)
         is_due = entries > 0 and self._policy.is_due(entries, replica.bytes_since_snapshot, replica.snapshot_bytes)
-        return (is_due or replica.raw.wants_snapshot) and not self.is_running and self._pause <= 0
+        return (is_due or replica.raw.wants_snapshot) and not self._turn.locked() and self._pause <= 0
 
     async def write(self, *, is_awaited: bool = False) -> str:
         """Writes one snapshot. Returns why it could not: the old one stays valid, and the next try follows later."""

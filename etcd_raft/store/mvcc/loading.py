@@ -41,27 +41,19 @@ def load(stream: Iterator[Item], recent: Recent | None = None, pause: Pause = tu
     buffer, start, _ = next(stream)
     compacted, revision = HEADER.unpack_from(buffer, start)
     space = Keyspace(recent)
-    records = _records(stream, recent)
-    space.restore(compacted, _part(records), _part(records), pause)
+    space.restore(compacted, _records(stream, recent), _records(stream, recent), pause)
     if space.revision != revision:
         raise ValueError(f"the snapshot's history ends at revision {space.revision}, not at {revision}")
     return space
 
 
-def _part(records: Iterator[KeyRecord | None]) -> Iterator[KeyRecord]:
-    for record in records:
-        if record is None:
-            return
-        yield record
-
-
-def _records(stream: Iterator[Item], recent: Recent | None) -> Iterator[KeyRecord | None]:
-    """None after each of the two parts."""
+def _records(stream: Iterator[Item], recent: Recent | None) -> Iterator[KeyRecord]:
+    """Reads one of the two parts."""
     shelved, chunk = b"", Chunk(b"", 0, 0)
     for buffer, start, end in stream:
         if end - start < 2:  # the end of a part, or a pause
             if start == end:
-                yield None
+                return
         elif buffer[start] == FIELD_2:
             if buffer is not shelved:
                 shelved, chunk = buffer, Chunk(buffer if recent is None else recent.shelf.add(buffer), 0, 0)

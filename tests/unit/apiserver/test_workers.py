@@ -95,7 +95,8 @@ async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
         clock.advance(workers.LOOK_SECONDS)
         for _ in range(5):
             await asyncio.sleep(0)
-    assert sum(state.sends_away() for _ in range(10_000)) == sent_away
+    assert not any(map(state.sends_away, ["one"] * 10_000)), "a single connection cannot be shared out"
+    assert sum(map(state.sends_away, ["one", "another"] * 5000)) == sent_away
     balancing.cancel()
     await asyncio.wait([balancing])
     assert workers.Worker(9, loads=file).share(None) == [load for load in others if load is not None]

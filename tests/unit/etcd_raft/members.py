@@ -163,7 +163,7 @@ class Crew:
         if self.tasks[node.member_id].done():
             return False
         raw = node._raw
-        return raw.has_ready() or raw._outstanding is not None or node._snapshotter.is_running
+        return raw.has_ready() or raw._outstanding is not None or node._snapshotter._turn.locked()
 
     @property
     def leader(self) -> RaftNode:

@@ -11,6 +11,7 @@ import os
 import sys
 import uuid
 from pathlib import Path
+from socket import socket
 
 from msgspec.structs import replace
 
@@ -41,22 +42,19 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
         if chosen.values["check"]:
             Assembly(chosen, clock)
             return 0
-        if worker.is_first and not worker.is_alone:  # the kernel would let two apiservers with workers share a port
-            listen(chosen.values["bind-address"], chosen.port).close()
         assembly = Assembly(chosen, clock, worker)
     except (ValueError, OSError) as error:
         fail(options.PROGRAM, str(error))
-    values = chosen.values
+    values, address = chosen.values, chosen.values["bind-address"]
     server = HttpsServer(
         assembly.app,
-        values["bind-address"],
-        worker.port or chosen.port,
+        address,
+        chosen.port,
         Path(values["tls-cert-file"]),
         Path(values["tls-private-key-file"]),
         [Path(file) for file in client_ca_files(values)],
         clock=clock,
         any_certificate=True,
-        reuse_port=not worker.is_alone,
         handshakes=upstreams_flags.handshakes(values),
         streams=upstreams_flags.streams(values),
         by_name=options.certificates_by_name(values["tls-sni-cert-key"]),
@@ -70,7 +68,8 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
     await run_until(stop, assembly.loaded())
     if not stop.is_set():
         try:
-            await server.start()
+            listener = listen(address, chosen.port) if worker.is_first else socket(fileno=worker.listener)
+            await server.start(listener)
         except OSError as error:
             fail(options.PROGRAM, str(error))
         answering = await workers.answer_others(worker)
@@ -84,7 +83,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             if not worker.is_alone:
                 background.append(spawn(run_until(stop, workers.balance(worker, server.state)), "balance workers"))
             if worker.is_first and not worker.is_alone:
-                others = workers.Others(replace(worker, port=server.port), most, clock)
+                others = workers.Others(replace(worker, listener=listener.fileno()), most, clock)
                 background.append(keeping := spawn(run_until(stop, others.keep()), "keep workers"))
         await stop.wait()
         if answering is not None:  # the next worker with this number may come before all of this one's clients are gone

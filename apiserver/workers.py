@@ -1,6 +1,6 @@
 """Several processes serve one port. This module starts them, restarts them, and stops them.
 
-The kernel distributes connections over the workers (SO_REUSEPORT). Workers do not know each other: each has its own
+All take connections from one listening socket, so a busy one gets few, and one that hangs gets none. Each has its own
 watch cache, and the store keeps them consistent, like apiservers on different machines. There are `--workers` of them,
 and up to `--most-workers` while those are busy, since each takes 50 MB and the memory of its caches.
 """
@@ -56,9 +56,9 @@ class Worker(msgspec.Struct, frozen=True):
     index: int = 0
     count: int = 1
     sockets: str = ""
-    #: The descriptor of a file in memory, with a number for each worker.
+    #: Descriptors: of a file in memory with a number for each worker, and of the listening socket.
     loads: int = -1
-    port: int = 0
+    listener: int = -1
     parent: int = 0
 
     @property
@@ -158,7 +158,8 @@ class Others:
         environment = os.environ | {VARIABLE: msgspec.json.encode(worker).decode()}
         # Ctrl-C in a terminal is for this process alone, which then ends the others. And Linux may give each session
         # one share of a busy host (autogroups, sched(7)): workers need one each, like the other services.
-        return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True, pass_fds=[worker.loads])
+        shared = worker.loads, worker.listener
+        return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True, pass_fds=shared)
 
     async def _run(self, index: int) -> None:
         """Starts the worker, again and again."""

@@ -51,7 +51,7 @@ def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[b
 class HttpServer:
     """Plain HTTP, for ports on loopback: health and metrics."""
 
-    _reuse_port = _has_tls = False
+    _has_tls = False
 
     def __init__(self, app: App, address: str, port: int, *, clock: Clock | None = None) -> None:
         self._app = app
@@ -84,9 +84,10 @@ class HttpServer:
 
     async def start(self, listener: socket.socket | None = None) -> None:
         """`listener` is the result of `listen`, which is called otherwise. Raises OSError like that."""
-        listener = listener or listen(self._address, self.port, self._reuse_port)
+        listener = listener or listen(self._address, self.port)
         try:
             protocols = self.protocols()
+            listener.setblocking(False)  # another process may take a connection first
             listener.listen(BACKLOG)
         except BaseException:
             listener.close()
@@ -130,7 +131,6 @@ class HttpsServer(HttpServer):
         client_ca_files: Sequence[Path] = (),
         *,
         clock: Clock | None = None,
-        reuse_port: bool = False,
         any_certificate: bool = False,
         security: str = "",
         by_name: Mapping[str, tuple[Path, Path]] = MappingProxyType({}),
@@ -146,7 +146,7 @@ class HttpsServer(HttpServer):
         With `streams`, clients may choose HTTP/2, and have so many requests on one connection.
         """
         super().__init__(app, address, port, clock=clock)
-        self._reuse_port, self._streams = reuse_port, streams
+        self._streams = streams
         self.state.polling = polling
         if security:
             self.state.more = ((b"strict-transport-security", security.encode()),)
@@ -249,16 +249,13 @@ async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls
         loop.remove_reader(listener)
 
 
-def listen(address: str, port: int, reuse_port: bool = False) -> socket.socket:
+def listen(address: str, port: int) -> socket.socket:
     """Raises OSError with a sentence that names the address if the port cannot be opened."""
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only for these
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if reuse_port:
-            listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, 1)
         listener.bind((address, port))
-        listener.setblocking(False)
     except OSError as error:
         listener.close()
         raise OSError(error.errno, f"cannot listen on {address}:{port}: {error.strerror}") from error

@@ -196,6 +196,17 @@ def test_workers_agree_and_are_counted_apart(tmp_path: Path, store: Store) -> No
         assert not any(Path(f"/proc/{pid}").exists() for pid in pids)
 
 
+def test_new_clients_do_not_wait_for_a_worker_that_hangs(tmp_path: Path, store: Store) -> None:
+    with start_apiserver(tmp_path, store.url, "--workers=2") as server:
+        eventually(lambda: server.text().count("serving https://") == 2 and readiness(server) == {200})
+        for pid in server.process.pid, *children(server):
+            os.kill(pid, signal.SIGSTOP)
+            try:
+                assert readiness(server) == {200}
+            finally:
+                os.kill(pid, signal.SIGCONT)
+
+
 async def test_lasting_connections_move_to_a_worker_with_less_to_do(tmp_path: Path, store: Store) -> None:
     with start_apiserver(tmp_path, store.url, "--workers=2") as server, server.http() as client:
         eventually(lambda: server.text().count("serving https://") == 2)

@@ -54,7 +54,8 @@ async def test_it_rests_while_clients_write_but_stays_ahead_of_the_log(crew: Cre
 async def test_it_stops_resting(crew: Crew, reason: str) -> None:
     replica, snapshotter = crew.leader._replica, beside_writes(crew, 1, rests := Rests())
     writing = asyncio.ensure_future(snapshotter.write())
-    await rests.begun.wait()
+    async with asyncio.timeout(60):
+        await rests.begun.wait()
     if reason == "a client waits":
         await snapshotter.write(is_awaited=True)
     elif reason == "a follower waits":

@@ -13,9 +13,9 @@ import os
 import re
 import signal
 import socket
+import struct
 import subprocess
 import sys
-from array import array
 from collections.abc import Iterable
 from contextlib import closing
 from functools import partial
@@ -46,6 +46,9 @@ BUSY_LOOKS = 6
 QUIET, QUIET_LOOKS = 0.2, 120
 #: How often workers compare their loads, and how many times the mean each puts up with.
 BALANCE_SECONDS, TOLERATED = 1.0, 1.2
+#: So long a worker leaves a new connection to the others: if it has too much load, or more connections than the mean.
+BUSIER_SECONDS, FULLER_SECONDS = 0.005, 0.002
+_ROW = struct.Struct("III")
 
 
 class Worker(msgspec.Struct, frozen=True):
@@ -56,7 +59,7 @@ class Worker(msgspec.Struct, frozen=True):
     index: int = 0
     count: int = 1
     sockets: str = ""
-    #: Descriptors: of a file in memory with a number for each worker, and of the listening socket.
+    #: Descriptors: of a file in memory with a row for each worker, and of the listening socket.
     loads: int = -1
     listener: int = -1
     parent: int = 0
@@ -70,28 +73,36 @@ class Worker(msgspec.Struct, frozen=True):
     def is_alone(self) -> bool:
         return not self.sockets
 
-    def share(self, load: int | None) -> list[int]:
-        """Tells the others its load, or None: it takes no connections. Returns the loads of all that take some."""
-        own = array("I", [0 if load is None else load + 1])
-        os.pwrite(self.loads, own, self.index * own.itemsize)
-        return [one - 1 for one in array("I", os.pread(self.loads, os.fstat(self.loads).st_size, 0)) if one]
+    def share(self, load: int | None, connections: int = 0) -> tuple[float, float, int]:
+        """Tells the others of itself; None: it takes no clients. Returns both means, and how many workers take some."""
+        os.pwrite(self.loads, _ROW.pack(load is not None, load or 0, connections), self.index * _ROW.size)
+        rows = _ROW.iter_unpack(os.pread(self.loads, os.fstat(self.loads).st_size, 0))
+        count, loads, connections = map(sum, zip(*rows, strict=True))
+        return loads / max(count, 1), connections / max(count, 1), count
 
 
 async def balance(worker: Worker, state: ServiceState) -> None:
-    """Sends clients away while more requests wait here than at other workers. Runs for ever.
+    """Sends clients away while more requests wait here than at other workers, and leaves them new ones. Runs for ever.
 
     Connections last: the first worker keeps all nodes that came before the others began, however idle these are.
+    And of idle workers, the same one may always wake first.
     """
-    before = 0
+    before = load = surplus = 0
+
+    def accept_delay() -> float:
+        _, mean, _ = worker.share(load, len(state.connections))
+        return BUSIER_SECONDS if surplus else FULLER_SECONDS if len(state.connections) > mean else 0.0
+
+    state.accept_delay = accept_delay
     try:
         while True:
             load, before, state.peak = min(before, state.peak), state.peak, 0  # a single burst moves nobody
-            loads = worker.share(load) or [load]
-            mean = sum(loads) / len(loads)
+            mean, _, count = worker.share(load, len(state.connections))
             # Only half of the way: the others tell of their new clients two looks later.
-            state.surplus = max(0, math.ceil((load - max(math.ceil(mean), TOLERATED * mean)) / 2))
-            await state.clock.sleep(BALANCE_SECONDS if len(loads) > 1 else LOOK_SECONDS)
+            state.surplus = surplus = max(0, math.ceil((load - max(math.ceil(mean), TOLERATED * mean)) / 2))
+            await state.clock.sleep(BALANCE_SECONDS if count > 1 else LOOK_SECONDS)
     finally:
+        state.accept_delay = None
         worker.share(None)
 
 

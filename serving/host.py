@@ -93,7 +93,7 @@ class HttpServer:
             listener.close()
             raise
         self.port = listener.getsockname()[1]
-        self._accepting = spawn(_accept(listener, protocols, self._has_tls), f"accept on port {self.port}")
+        self._accepting = spawn(_accept(listener, protocols, self._has_tls, self.state), f"accept on port {self.port}")
         self._accepting.add_done_callback(lambda _: listener.close())
 
     async def stop(self, grace: float = 2.0) -> None:
@@ -213,7 +213,7 @@ class HttpsServer(HttpServer):
         return context
 
 
-async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls: bool) -> None:
+async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls: bool, state: ServiceState) -> None:
     """Takes one connection in each turn of the loop, so that handshakes leave time for requests. Runs for ever.
 
     When all nodes come at once, those at the head of the queue have given up already. The loop's own server would shake
@@ -229,6 +229,9 @@ async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls
         while True:
             loop.add_reader(listener, waiting.set)
             await waiting.wait()
+            if state.accept_delay is not None and (seconds := state.accept_delay()):
+                loop.remove_reader(listener)
+                await asyncio.sleep(seconds)
             waiting.clear()
             try:
                 for _ in range(BACKLOG):

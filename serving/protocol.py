@@ -13,6 +13,7 @@
 import asyncio
 import email.utils
 from collections import deque
+from collections.abc import Callable
 from functools import partial
 from itertools import chain
 from typing import Any
@@ -66,6 +67,8 @@ class ServiceState(ServerState):
         self.leaving_chance = self.leaving = 0.0
         #: So many more connections have to go, since other processes on this port have less to do.
         self.surplus = self._last_asker = 0
+        #: Tells for how many seconds a new connection is left to them.
+        self.accept_delay: Callable[[], float] | None = None
         #: The most unanswered requests at a time since it was set to 0.
         self.peak = 0
         #: Headers of every answer besides the date.

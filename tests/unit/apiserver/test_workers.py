@@ -4,6 +4,7 @@ import asyncio
 import errno
 import os
 import subprocess
+from contextlib import AsyncExitStack
 
 import pytest
 
@@ -11,6 +12,7 @@ from apiserver import workers
 from component_base import processes
 from component_base.linux import memory_file
 from component_base.tasks import FIRST_DELAY, spawn
+from serving.host import HttpServer, listen, small_app
 from serving.protocol import ServiceState
 from tests.manual_clock import ManualClock
 from tests.waiting import until
@@ -97,10 +99,37 @@ async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
             await asyncio.sleep(0)
     assert not any(map(state.sends_away, ["one"] * 10_000)), "a single connection cannot be shared out"
     assert sum(map(state.sends_away, ["one", "another"] * 5000)) == sent_away
+    assert state.accept_delay is not None
+    assert state.accept_delay() == (workers.BUSIER_SECONDS if sent_away else 0), "or they come back"
     balancing.cancel()
     await asyncio.wait([balancing])
-    assert workers.Worker(9, loads=file).share(None) == [load for load in others if load is not None]
+    assert workers.Worker(9, loads=file).share(None)[2] == sum(load is not None for load in others)
     os.close(file)
+
+
+async def test_a_worker_leaves_new_connections_to_one_that_has_fewer(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(workers, "FULLER_SECONDS", 3600.0)
+    file, listener = memory_file(), listen("127.0.0.1", 0)
+    async with AsyncExitStack() as stack:
+        stack.callback(os.close, file)
+        servers = [HttpServer(small_app(lambda *_: (200, b"", "text/plain")), "", 0) for _ in range(2)]
+
+        async def connect() -> None:
+            reader, writer = await asyncio.open_connection(*listener.getsockname())
+            stack.callback(writer.close)
+            writer.write(b"GET / HTTP/1.1\r\nHost: h\r\n\r\n")
+            await asyncio.wait_for(reader.readline(), 60)
+
+        await servers[0].start(listener)
+        for _ in range(5):
+            await connect()
+        await servers[1].start(listener.dup())
+        for index, server in enumerate(servers):
+            stack.push_async_callback(server.stop)
+            stack.callback(spawn(workers.balance(workers.Worker(index, loads=file), server.state), "balance").cancel)
+        for _ in range(5):
+            await connect()
+        assert [len(server.state.connections) for server in servers] == [5, 5]
 
 
 @pytest.mark.odd_objects

@@ -72,7 +72,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             await server.start(listener)
         except OSError as error:
             fail(options.PROGRAM, str(error))
-        answering = await workers.answer_others(worker)
+        answering = None if worker.is_alone else await workers.answer_others(worker)
         spawn(assembly.bootstrap(server.port), "bootstrap")
         await first_of(stop.wait(), assembly.ready.wait())
         if not stop.is_set():

@@ -198,10 +198,8 @@ ASK_SECONDS = 2.0
 _SAMPLE = re.compile(r"([\w:]+)(\{?)(.*)")
 
 
-async def answer_others(worker: Worker) -> asyncio.Server | None:
-    """Starts to answer on this worker's socket; None if it is the only worker."""
-    if worker.is_alone:
-        return None
+async def answer_others(worker: Worker) -> asyncio.Server:
+    """Starts to answer on this worker's socket."""
 
     async def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         peer = writer.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4)

@@ -169,9 +169,8 @@ class HttpsServer(HttpServer):
 
     def ssl_context(self) -> ssl.SSLContext:
         """The context to listen with; for each handshake it switches to a context made from the present files."""
-        self._seen = self._changed()
+        self._seen, self._looked = self._changed(), self._clock.monotonic()
         self._current = {name: self._build(*pair) for name, pair in self._pairs.items()}
-        self._looked = self._clock.monotonic()
         front = self._build(*self._pairs[""])
         front.sni_callback = self._choose
         return front
@@ -181,8 +180,7 @@ class HttpsServer(HttpServer):
         if now - self._looked >= RELOAD_SECONDS:
             self._looked = now
             try:
-                seen = self._changed()
-                if seen != self._seen:
+                if (seen := self._changed()) != self._seen:
                     self._current = {name: self._build(*pair) for name, pair in self._pairs.items()}
                     self._seen = seen
                     log.info("serving with the certificate that is now in %s", self._certificate_file)

@@ -33,7 +33,9 @@ def settle(obj: Obj, used: Used, now: float) -> bool:
     before = (status.get("acceptedNames"), [dict(one) for one in status.get("conditions") or ()])
     _names(obj, used, now)
     _establish(obj, now)
-    _approve(obj, now)
+    reason, message = approval(obj)
+    if reason:
+        put(obj, "KubernetesAPIApprovalPolicyConformant", reason == "ApprovedAnnotation", reason, message, now)
     _structure(obj, now)
     return before != (status.get("acceptedNames"), status.get("conditions") or [])
 
@@ -97,12 +99,6 @@ def _is_bundle(text: str) -> bool:
     except ValueError:  # binascii.Error is one
         return False
     return True
-
-
-def _approve(obj: Obj, now: float) -> None:
-    reason, message = approval(obj)
-    if reason:
-        put(obj, "KubernetesAPIApprovalPolicyConformant", reason == "ApprovedAnnotation", reason, message, now)
 
 
 def _structure(obj: Obj, now: float) -> None:

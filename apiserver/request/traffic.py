@@ -57,22 +57,14 @@ class Traffic:
 
     def _note(self, client: Client, verb: str, about: str, status: int, seconds: float) -> None:
         if self._clock.monotonic() > self._until:
-            self._end()
+            self.is_on = False
+            self._notes.clear()
+            for watcher in self._watches:
+                watcher.on_event = None
             return
         self._number += 1
         milliseconds = round(seconds * 1000, 1)
         self._notes.append((self._number, round(self._clock.now(), 3), *client, verb, about, status, milliseconds))
-
-    def _begin(self) -> None:
-        self.is_on = True
-        for watcher, (client, about) in self._watches.items():
-            watcher.on_event = partial(self._note, client, "event", about, 200, 0.0)
-
-    def _end(self) -> None:
-        self.is_on = False
-        self._notes.clear()
-        for watcher in self._watches:
-            watcher.on_event = None
 
     async def answer(self, exchange: Exchange) -> None:
         await exchange.answer_object(200, self.report(exchange.query.get("after", "0")))
@@ -83,7 +75,9 @@ class Traffic:
             raise errors.bad_request("after must be the number of the last note that you have seen, 0 at first")
         self._until = self._clock.monotonic() + LOOK_SECONDS
         if not self.is_on:
-            self._begin()
+            self.is_on = True
+            for watcher, (client, about) in self._watches.items():
+                watcher.on_event = partial(self._note, client, "event", about, 200, 0.0)
         counts = Counter(self._watches.values())
         clients = dict.fromkeys(client for client, _ in counts)
         shown = set(list(clients)[:MAXIMUM_CLIENTS])

@@ -9,6 +9,7 @@ import logging
 import select
 import socket
 import ssl
+import struct
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
@@ -217,7 +218,7 @@ async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls
     When all nodes come at once, those at the head of the queue have given up already. The loop's own server would shake
     hands with each of them, and so never reach one that still waits.
     """
-    loop, waiting = asyncio.get_running_loop(), asyncio.Event()
+    loop, waiting, undelayed = asyncio.get_running_loop(), asyncio.Event(), 0
 
     async def begin(connection: socket.socket) -> None:
         with suppress(OSError):
@@ -227,9 +228,11 @@ async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls
         while True:
             loop.add_reader(listener, waiting.set)
             await waiting.wait()
-            if state.accept_delay is not None and (seconds := state.accept_delay()):
+            if (undelayed := undelayed - 1) < 0 and state.accept_delay and (seconds := state.accept_delay()):
                 loop.remove_reader(listener)
                 await asyncio.sleep(seconds)
+                # The others may hang or be full. So one delay counts for an eighth of the queue (tcpi_unacked).
+                undelayed = struct.unpack("24xI", listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 28))[0] // 8
             waiting.clear()
             try:
                 for _ in range(BACKLOG):

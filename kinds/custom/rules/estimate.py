@@ -82,7 +82,9 @@ class _Coster:
         if isinstance(node, Call):
             return self._call(node)
         if isinstance(node, ListNode):
-            return self._list(node)
+            total = plus(LIST_COST, *map(self.cost, node.elements))
+            self._entries[node] = _Entries(True, 1, max(map(self._size_or_all, node.elements), default=0))
+            return total
         if isinstance(node, MapNode):
             return self._map(node)
         if isinstance(node, StructNode):
@@ -102,11 +104,6 @@ class _Coster:
         self._paths[node] = self._path(node.operand).to(node.field)
         selects = node.optional or node.operand.type.kind in {CelKind.MAP, CelKind.STRUCT, CelKind.PARAM}
         return plus(before, 1 if selects else 0)
-
-    def _list(self, node: ListNode) -> int:
-        total = plus(LIST_COST, *map(self.cost, node.elements))
-        self._entries[node] = _Entries(True, 1, max(map(self._size_or_all, node.elements), default=0))
-        return total
 
     def _map(self, node: MapNode) -> int:
         keys, values = [entry.key for entry in node.entries], [entry.value for entry in node.entries]

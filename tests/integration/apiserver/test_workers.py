@@ -43,19 +43,20 @@ def children(server: ApiServer) -> list[int]:
 def workers_of(server: ApiServer, count: int) -> dict[str, httpx.Client]:
     """Connects to each worker. The growing request count shows which worker has answered."""
     found: dict[str, httpx.Client] = {}
-    for _ in range(200):
-        client = server.http()
-        before = asked(client)
-        for _ in range(5):
-            assert client.get(PATH, params={"limit": "1"}).status_code == 200
-        after = asked(client)
-        mine = max(after, key=lambda worker: after[worker] - before.get(worker, 0.0))
-        if mine in found:
-            client.close()
-        else:
-            found[mine] = client
-        if len(found) == count:
-            return found
+    with ExitStack() as spare:  # they stay open, or the worker with the fewest connections gets each next one
+        for _ in range(200):
+            client = server.http()
+            before = asked(client)
+            for _ in range(5):
+                assert client.get(PATH, params={"limit": "1"}).status_code == 200
+            after = asked(client)
+            mine = max(after, key=lambda worker: after[worker] - before.get(worker, 0.0))
+            if mine in found:
+                spare.callback(client.close)
+            else:
+                found[mine] = client
+            if len(found) == count:
+                return found
     raise AssertionError(f"only workers {list(found)} answer")
 
 
@@ -134,7 +135,7 @@ class Watching:
 
 
 def readiness(server: ApiServer) -> set[int]:
-    """What load balancers hear, on as many connections as reach all workers."""
+    """What load balancers hear, on twenty new connections."""
     found = set()
     for _ in range(20):
         with server.http() as client:
@@ -168,8 +169,9 @@ def test_a_worker_that_is_killed_costs_nothing(tmp_path: Path, store: Store) -> 
             eventually(lambda one=one: wanted <= one.seen)  # type: ignore[misc]
             one.end()
         eventually(lambda: server.text().count("serving https://") == 3)
+        both = workers_of(server, 2).values()
         server.process.send_signal(signal.SIGTERM)
-        eventually(lambda: readiness(server) == {500})
+        eventually(lambda: {client.get("/readyz").status_code for client in both} == {500})
         other = Path(f"/proc/{children(server)[0]}")
         server.kill()
         eventually(lambda: not other.exists())
@@ -198,7 +200,9 @@ def test_workers_agree_and_are_counted_apart(tmp_path: Path, store: Store) -> No
 
 def test_new_clients_do_not_wait_for_a_worker_that_hangs(tmp_path: Path, store: Store) -> None:
     with start_apiserver(tmp_path, store.url, "--workers=2") as server:
-        eventually(lambda: server.text().count("serving https://") == 2 and readiness(server) == {200})
+        eventually(lambda: server.text().count("serving https://") == 2)
+        both = workers_of(server, 2).values()
+        eventually(lambda: all(client.get("/readyz").is_success for client in both))
         for pid in server.process.pid, *children(server):
             os.kill(pid, signal.SIGSTOP)
             try:

@@ -3,8 +3,10 @@
 import asyncio
 import errno
 import os
+import socket
 import subprocess
 from contextlib import AsyncExitStack
+from unittest.mock import Mock
 
 import pytest
 
@@ -103,6 +105,7 @@ async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
     assert state.accept_delay() == (workers.BUSIER_SECONDS if sent_away else 0), "or they come back"
     balancing.cancel()
     await asyncio.wait([balancing])
+    assert not vars(state)["accept_delay"], "or its next connection makes it count again"
     assert workers.Worker(9, loads=file).share(None)[2] == sum(load is not None for load in others)
     os.close(file)
 
@@ -130,6 +133,18 @@ async def test_a_worker_leaves_new_connections_to_one_that_has_fewer(monkeypatch
         for _ in range(5):
             await connect()
         assert [len(server.state.connections) for server in servers] == [5, 5]
+
+
+async def test_a_long_queue_does_not_pay_the_delay_for_each_connection() -> None:
+    server = HttpServer(small_app(lambda *_: (200, b"", "text/plain")), "127.0.0.1", 0)
+    server.state.accept_delay = delay = Mock(return_value=0.001)
+    await server.start()
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(server.stop)
+        for _ in range(100):
+            stack.enter_context(socket.create_connection(("127.0.0.1", server.port)))
+        await until(lambda: len(server.state.connections) == 100)
+    assert 10 < delay.call_count < 50
 
 
 @pytest.mark.odd_objects

@@ -106,7 +106,8 @@ async def test_only_a_worker_with_more_than_its_part_sends_clients_away(
     balancing.cancel()
     await asyncio.wait([balancing])
     assert not vars(state)["accept_delay"], "or its next connection makes it count again"
-    assert workers.Worker(9, loads=file).share(None)[2] == sum(load is not None for load in others)
+    left = [load for load in others if load is not None]
+    assert workers.Worker(9, loads=file).share(None) == (sum(left) / max(1, len(left)), 0, len(left))
     os.close(file)
 
 

@@ -50,7 +50,7 @@ class SubresourceInfo:
         return join_api_version(self.group, self.version)
 
 
-@dataclass(frozen=True, eq=False)
+@dataclass(frozen=True, eq=False, slots=True)
 class ResourceInfo:
     """One resource in one version. Custom resources use the same class, built from their definition."""
 

@@ -18,7 +18,7 @@ class Distribution:
         self.sum = 0.0
 
     def observe(self, value: float) -> None:
-        self.counts[bisect_left(self.bounds, value)] += 1
+        self.counts[0 if value <= self.bounds[0] else bisect_left(self.bounds, value)] += 1  # most are in the first
         self.sum += value
 
     def add(self, other: "Distribution") -> None:

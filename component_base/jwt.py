@@ -15,6 +15,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from component_base.foreign_keys import load_key, signs
 from component_base.lazy import by_parts, lazily
 
 if TYPE_CHECKING:
@@ -106,7 +107,7 @@ def load_public_keys(path: str | Path) -> list[VerificationKey]:
             if kind.endswith(b"CERTIFICATE"):
                 key = x509.load_pem_x509_certificate(block).public_key()
             elif kind.endswith(b"PRIVATE KEY"):
-                key = serialization.load_pem_private_key(block, None).public_key()
+                key = load_key(block).public_key()
             else:
                 key = serialization.load_pem_public_key(block)
             keys.append(VerificationKey(key, key_id(key), algorithm(key)))
@@ -120,8 +121,10 @@ def load_public_keys(path: str | Path) -> list[VerificationKey]:
 def load_private_key(path: str | Path) -> PrivateKey:
     """Raises FileNotFoundError, or ValueError naming the file."""
     try:
-        key = serialization.load_pem_private_key(Path(path).read_bytes(), None)
+        key = load_key(Path(path).read_bytes())
         algorithm(key)
+        if not signs(key):
+            raise ValueError("its signatures are wrong")
     except (ValueError, TypeError) as error:
         raise ValueError(f"{path} is not an unencrypted PEM key of RSA or NIST ECDSA: {error}") from error
     return cast(PrivateKey, key)

@@ -8,6 +8,7 @@ import logging
 from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from hashlib import sha256
 from pathlib import Path
 from urllib.parse import unquote
@@ -64,6 +65,7 @@ class AuthorityPool:
 
     def _forget(self) -> None:
         self._seen.clear()
+        user_of.cache_clear()
 
     def _refresh(self) -> None:
         now = self.clock.monotonic()
@@ -124,6 +126,7 @@ def _for_clients(certificate: x509.Certificate) -> bool:
     return ExtendedKeyUsageOID.CLIENT_AUTH in purposes or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in purposes
 
 
+@lru_cache(maxsize=REMEMBERED)  # each node comes again with its next Lease, and subjects are slow to read
 def user_of(certificate: x509.Certificate, der: bytes) -> User | None:
     """The common name with the organizations as groups; None without a common name. Raises CertificateRefused."""
     name = common_name(certificate.subject)

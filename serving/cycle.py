@@ -9,7 +9,7 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, ClassVar
+from typing import TYPE_CHECKING, Any
 
 from uvicorn.protocols.http.flow_control import HIGH_WATER_LIMIT
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE
@@ -33,8 +33,6 @@ _CLOSING = b"connection: close"
 class Cycle(ABC):
     """`body` grows until `more_body` is False. `disconnected` is set when the client has gone."""
 
-    #: How many bytes all requests together may still gather, besides the first 64 kB of each.
-    room: ClassVar[int] = 32 * 1024 * 1024
     __slots__ = (
         "_chunked", "_connection", "_expects_continue", "_gathered", "_has_news", "_head", "_is_head", "_left",
         "_waiting", "body", "cohort", "disconnected", "keep_alive", "more_body", "response_complete",
@@ -79,12 +77,11 @@ class Cycle(ABC):
                 log.error("the application ended without a complete answer")
                 self._break_off()
         finally:
-            Cycle.room += self._gathered
+            state, task, self.task = self._connection.state, self.task, None
+            state.room += self._gathered
+            state.tasks.discard(task)
             if not self.response_started:
-                self._connection.state.answered(self)
-            task, self.task = self.task, None
-            if task is not None:
-                self._connection.state.tasks.discard(task)
+                state.answered(self)
 
     def _break_off(self) -> None:
         if self.response_started:
@@ -143,9 +140,9 @@ class Cycle(ABC):
         self._invite()
         while self.more_body and not self.disconnected and len(self.body) <= most:
             if (more := len(self.body) - HIGH_WATER_LIMIT - self._gathered) > 0:
-                if more > Cycle.room:
+                if more > self._connection.state.room:
                     return
-                Cycle.room -= more
+                self._connection.state.room -= more
                 self._gathered += more
                 self._connection.flow.resume_reading()
             await self._news()

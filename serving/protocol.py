@@ -60,6 +60,8 @@ class ServiceState(ServerState):
         self.clock = clock
         #: The upgraded connections that the application still uses.
         self.taken: WeakSet[asyncio.StreamWriter] = WeakSet()
+        #: How many bytes of bodies all requests together may still gather, besides the first 64 kB of each.
+        self.room = 32 * 1024 * 1024
         self.outbox = Outbox()
         self.cohorts = Cohorts()
         self.polling: Polling | None = None

@@ -12,6 +12,8 @@ from typing import Any
 
 #: The most plain bytes in a record (RFC 8446, 5.1).
 RECORD = 16 * 1024
+#: So many records share a system call. The client decrypts them while the next ones are encrypted.
+TOGETHER = 4
 #: How long a client may take for the handshake, and to read the rest after `close`. The event loop has the same limits.
 HANDSHAKE_SECONDS, CLOSING_SECONDS = 60.0, 30.0
 _NO_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nThis port speaks HTTPS: begin the URL with https://\n"
@@ -94,17 +96,16 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
     # -- As the transport of the protocol
 
     def write(self, data: bytes | bytearray | memoryview) -> None:
-        if self._is_closed or self._plain.is_closing():
-            return
-        records = []
+        records, rest = [], memoryview(data) if len(data) > RECORD else data
         try:
-            for start in range(0, len(data), RECORD):
-                self._tls.write(data[start : start + RECORD])
+            while rest and not (self._is_closed or self._plain.is_closing()):
+                rest = rest[self._tls.write(rest[:RECORD]) :]
                 records.append(self._outgoing.read())
+                if not rest or len(records) == TOGETHER:
+                    self._plain.write(b"".join(records))
+                    records.clear()
         except ssl.SSLError:
             self.abort()
-        else:
-            self._plain.write(b"".join(records))
 
     def close(self) -> None:
         """Drops what still arrives until the client closes, too: a reset could destroy the last answer."""

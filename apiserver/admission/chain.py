@@ -3,6 +3,8 @@
 from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable, Iterator, Mapping, Sequence
 from typing import ClassVar, NamedTuple
 
+from msgspec import Struct
+
 from apimachinery import Obj, errors
 from apimachinery.errors import StatusError
 from apiserver.catalog import Catalog
@@ -92,7 +94,7 @@ class Plugin:
 Step = Callable[[AdmissionRequest], Awaitable[None]]
 
 
-class _Half(NamedTuple):
+class _Half(Struct, frozen=True):
     """The plugins that mutate, or those that validate, one kind of request, and the metric for their time together."""
 
     steps: "tuple[tuple[Step, Timing], ...]"
@@ -209,7 +211,7 @@ SECONDS = (0.005, 0.025, 0.1, 0.5, 1.0, 2.5)
 ADMIT, VALIDATE = "admit", "validate"
 
 
-class Timing(NamedTuple):
+class Timing(Struct, frozen=True):
     """Times of one plugin, or of all together, for mutating or validating one operation."""
 
     passed: Distribution

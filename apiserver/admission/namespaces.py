@@ -81,7 +81,7 @@ class NamespaceLifecycle(Plugin):
             return  # what has outlived its namespace can still be changed, for example to remove a finalizer
         if request.info.plural == "localsubjectaccessreviews":
             return  # an answer about the namespace would tell this user whether it exists
-        if request.namespace in self._active and not self._deleted:
+        if request.namespace in self._active and request.namespace not in self._deleted:
             return
         namespace = await self._find(request.namespace)
         if request.operation is Operation.CREATE and phase(namespace) == "Terminating":

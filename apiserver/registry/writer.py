@@ -110,9 +110,6 @@ class Side:
         """Runs before validation and may change `new`."""
 
 
-_ALONE = Side()
-
-
 class Writer:
     def __init__(self, feed: Feed, store: ObjectStore, clock: Clock, rng: Rng, event_ttl: int = 3600) -> None:
         self._feed = feed
@@ -136,7 +133,7 @@ class Writer:
         metadata = obj["metadata"]
         if info.custom is not None and info.custom.terminating:
             raise errors.forbidden(info.plural, info.group, metadata.get("name") or "", _TERMINATING)
-        for field in SYSTEM_FIELDS & metadata.keys():
+        for field in SYSTEM_FIELDS.intersection(metadata):
             del metadata[field]
         obj = await versions.decided(info, partial(_complete, obj, None, "", write), write.size)
         asked, info, managers = info, info.stable or info, obj["metadata"].get("managedFields")
@@ -159,7 +156,7 @@ class Writer:
         if info.strategy.names_requester:
             obj["spec"] |= write.user.info()
         name, done = metadata.get("name") or "", False
-        settle = await self.sides.get(info.group_resource, _ALONE).prepare(obj, None, write.dry_run)
+        settle = (side := self.sides.get(info.group_resource)) and await side.prepare(obj, None, write.dry_run)
         try:
             # From here on the object is only judged.
             await _judge(info, name, partial(validation.validate_create, info, obj), write, write.size)
@@ -313,8 +310,8 @@ class Writer:
         keep_owners_once(new, write.warnings, admitted=True)
         writing.prepare_subresource_update(info, subresource, new, old, self._clock.now())
         keep_times(writing.as_stored(info, new), old)
-        side, done = self.sides.get(info.group_resource, _ALONE) if not subresource else _ALONE, False
-        settle = await side.prepare(new, old, write.dry_run)
+        side, done = None if subresource else self.sides.get(info.group_resource), False
+        settle = side and await side.prepare(new, old, write.dry_run)
         try:
             if subresource:
                 validate = partial(validation.validate_subresource_update, info, subresource, new, old)
@@ -372,7 +369,9 @@ class Writer:
                 return None
             if write.verb == "delete":  # as upstream, an update that removes an object answers with the old revision
                 final = final.at(at)
-            if settle := await self.sides.get(info.group_resource, _ALONE).prepare(None, entry.copy(), False):
+            if settle := (side := self.sides.get(info.group_resource)) and await side.prepare(
+                None, entry.copy(), False
+            ):
                 await settle(True)
         return Written(final, removed=True)
 

@@ -201,13 +201,14 @@ def batches(
 
 def _as_stored(opening: bytes, entries: list[CacheEntry], end: bytes, is_typed: bool) -> Iterator[bytes]:
     """Joins larger batches, since nothing is decoded; each byte is copied once. See `_joined` for `is_typed`."""
-    before = opening
     for batch in batches(entries, STORED_BATCH_BYTES):
         members = [memoryview(data := one.data)[1 if is_typed else data.index(b'"metadata"') :] for one in batch]
-        members[0] = memoryview(before + b"{" + members[0])
+        members[0] = memoryview((opening if batch[0] is entries[0] else b",") + b"{" + members[0])
+        if batch[-1] is entries[-1]:
+            members[-1] = memoryview(bytes(members[-1]) + end)
         yield b",{".join(members)
-        before = b","
-    yield end if entries else opening + end
+    if not entries:
+        yield opening + end
 
 
 def _between(opening: bytes, entries: list[CacheEntry], render: RenderItems, end: bytes) -> Iterator[bytes]:

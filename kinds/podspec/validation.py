@@ -52,8 +52,7 @@ def _system_name(system: Obj, path: Path) -> Errors:
 
 _fields = TypeRules("core.v1.PodSpec", {**placement.PARTS, **security.PARTS, "PodOS": _system_name})
 _valid: Remembered[bool] = Remembered()
-#: A pattern that began with the quote would be tried at each text of the spec.
-_TOKEN_VOLUME = re.compile(rb'k(?<="k)ube-api-access-([a-z0-9]{5})"')
+_TOKEN_VOLUME, _ANY_TOKEN_VOLUME = re.compile("kube-api-access-[a-z0-9]{5}"), b'"kube-api-access-00000"'
 
 
 def bearer_of(spec: Obj, meta: Obj) -> Bearer:
@@ -68,10 +67,11 @@ def series(spec: Obj, bearer: Bearer) -> bytes:
 
     b"" for specs that cannot be cached.
     """
-    if bearer.pod_name:
+    text = content(spec)
+    if bearer.pod_name or _ANY_TOKEN_VOLUME in text:  # the fixed name must not make two names one
         return b""
-    parts = _TOKEN_VOLUME.split(content(spec))
-    return b"" if len(set(parts[1::2])) > 1 else b'kube-api-access-00000"'.join(parts[::2])
+    added = [name for one in spec.get("volumes") or () if _TOKEN_VOLUME.fullmatch(name := one.get("name") or "")]
+    return text.replace(content(added[0]), _ANY_TOKEN_VOLUME) if added else text
 
 
 def pod_spec(spec: Obj, path: Path, bearer: Bearer = TEMPLATE) -> Errors:

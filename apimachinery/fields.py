@@ -7,9 +7,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Any
+
+from msgspec import Struct
 
 
 class ErrorKind(StrEnum):
@@ -136,8 +137,7 @@ class Path:
 SPEC, STATUS, TEMPLATE = Path("spec"), Path("status"), Path("spec", "template")
 
 
-@dataclass(frozen=True, slots=True)
-class FieldError:
+class FieldError(Struct, frozen=True):
     """One error about one field; `str()` is the text that users read."""
 
     kind: ErrorKind

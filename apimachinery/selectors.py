@@ -5,8 +5,9 @@ The grammar and the error messages are upstream's, since users see both in `kube
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, NamedTuple
+
+from msgspec import Struct
 
 from apimachinery import names
 from apimachinery.fields import FieldError, Path, aggregate, invalid, not_supported, quote
@@ -21,8 +22,7 @@ _SHOWN = {"in": " in ", "notin": " notin ", "=": "=", "==": "==", "!=": "!=", "g
 EXPRESSIONS = {"In": "in", "NotIn": "notin", "Exists": "exists", "DoesNotExist": "!"}
 
 
-@dataclass(frozen=True, slots=True)
-class Requirement:
+class Requirement(Struct, frozen=True):
     """One term of a label selector; create it with `requirement`, which checks key and values."""
 
     key: str
@@ -59,8 +59,7 @@ class Requirement:
         return f"{self.key}{_SHOWN[self.operator]}{values}"
 
 
-@dataclass(frozen=True, slots=True)
-class Selector:
+class Selector(Struct, frozen=True):
     """All requirements must hold; a selector without any matches everything, `NOTHING` matches nothing."""
 
     requirements: tuple[Requirement, ...] = ()
@@ -232,8 +231,7 @@ class FieldRequirement(NamedTuple):
     value: str
 
 
-@dataclass(frozen=True, slots=True)
-class FieldSelector:
+class FieldSelector(Struct, frozen=True):
     """Equalities on named fields, which must all hold. Each resource's registry decides which it supports."""
 
     requirements: tuple[FieldRequirement, ...] = ()

@@ -10,6 +10,8 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
+from msgspec import Struct
+
 from apimachinery import errors, fields
 from apiserver.authn import remembered
 from apiserver.authn.impersonation import impersonate
@@ -40,8 +42,7 @@ _ALWAYS_OPEN = frozenset(("/healthz", "/livez", "/readyz"))
 Elsewhere = Callable[[Exchange], Callable[[Exchange], Awaitable[None]] | None]
 
 
-@dataclass(frozen=True, slots=True)
-class RequestLimits:
+class RequestLimits(Struct, frozen=True):
     reads: int = 400
     writes: int = 200
     seconds: float = 60.0

@@ -1,8 +1,9 @@
 """All resources that the server serves by default, with their names, verbs and storage keys."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from types import MappingProxyType
+
+from msgspec import Struct
 
 from apimachinery.gvk import GroupVersionKind, join_api_version
 from apimachinery.kind import Kind
@@ -10,8 +11,7 @@ from apimachinery.resources import STORAGE_ROOT, VERB_SETS, ResourceInfo, Subres
 from kinds.catalogue import KINDS
 
 
-@dataclass(frozen=True, slots=True)
-class GroupVersion:
+class GroupVersion(Struct, frozen=True):
     """A served group version with the priorities of its APIService."""
 
     group: str

@@ -84,7 +84,7 @@ def _changed_metadata(rules: Rules, obj: Obj, old: Obj) -> Errors:
 def validate_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, old: Obj) -> list[FieldError]:
     """Complaints about a write through a subresource which stores its parent: `status`, `resize`, `finalize`, ..."""
     rules = info.strategy.rules
-    if subresource == "status" and not rules.core_finalizers_in_status:
+    if subresource == "status" and not rules.core_finalizers_in_status and obj["metadata"].get("finalizers"):
         rules = replace(rules, core_finalizers=False)
     rule = rules.subresources.get(subresource)
     if rule is None and subresource != "status":

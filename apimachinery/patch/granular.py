@@ -6,7 +6,6 @@ atomic. The fields of maps and structs are separate unless they are marked as at
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from operator import eq
 from typing import Any
 
@@ -31,8 +30,7 @@ class Nothing:
     """A value that the client sent as null, zero or empty: it removes the present one, which leaving out would keep."""
 
 
-@dataclass(frozen=True, slots=True, eq=False)
-class Respelled:
+class Respelled(Struct, frozen=True, eq=False):
     """Marks a value that the object stores in another spelling than the client sent: `1` for `1000m`.
 
     It is not equal to any value, not even to itself, so managers that set the same field are always in conflict.

@@ -2,11 +2,11 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import lru_cache, partial
 from typing import Any, Final
 
 import orjson
+from msgspec import Struct
 from msgspec.structs import replace
 
 from apimachinery.alike import Remembered, content, trimmed
@@ -65,8 +65,7 @@ _OTHER_FORMS = ("io.k8s.api.resource.v1beta1.ResourceClaim", "io.k8s.api.resourc
 _STRUCTS = (nodes.ObjectNode, nodes.AnyNode, nodes.IntOrStringNode, nodes.UnionNode, nodes.TimeNode, nodes.QuantityNode)
 
 
-@dataclass(frozen=True, slots=True)
-class Types:
+class Types(Struct, frozen=True):
     """All types by definition name and by group, version and kind."""
 
     by_name: Mapping[str, nodes.SchemaNode]

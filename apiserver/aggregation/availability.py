@@ -8,7 +8,8 @@ import asyncio
 import logging
 from collections.abc import Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
@@ -63,8 +64,7 @@ def _serves(one: Obj, port_name: str) -> bool:
     return ready and any((port.get("name") or "") == port_name and port.get("port") for port in one.get("ports") or ())
 
 
-@dataclass(slots=True)
-class _Seen:
+class _Seen(Struct):
     """The state of the caches when the server was last asked."""
 
     fingerprint: tuple[object, ...]

@@ -8,7 +8,8 @@ import asyncio
 import base64
 import logging
 from collections.abc import Iterable
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from apimachinery import Obj
 from apimachinery.conditions import is_true
@@ -32,8 +33,7 @@ ALWAYS_LOCAL = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class AggregatedServer:
+class AggregatedServer(Struct, frozen=True):
     """The server behind one APIService."""
 
     name: str

@@ -4,7 +4,7 @@ A client with an untrusted certificate is refused, unless it also sends a valid 
 proxy's authority, a proxy names its users in headers.
 """
 
-from dataclasses import dataclass
+from msgspec import Struct
 
 from apiserver.ports import Credentials, User
 from component_base.tallies import Durations
@@ -33,8 +33,7 @@ class ClientCertificates:
         return user_of(certificate, credentials.client_certificate)
 
 
-@dataclass(frozen=True, slots=True)
-class RequestHeader:
+class RequestHeader(Struct, frozen=True):
     """Verifies the proxy's certificate, then reads its headers.
 
     There are two. The first of all authenticators takes requests that name a user. The last takes the others, which it

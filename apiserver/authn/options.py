@@ -1,7 +1,8 @@
 """The flags of authentication, and the chain they configure."""
 
-from dataclasses import replace
 from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from apiserver.authn.certificates import ClientCertificates, RequestHeader
 from apiserver.authn.chain import BearerToken, OwnAudience, RequestAuthenticator, TokenAuthenticator, TokenChain

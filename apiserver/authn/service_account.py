@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from math import inf
 from typing import Any
 
+from msgspec import Struct
+
 from apimachinery import Obj, names, timestamps
 from apiserver.authn.chain import TokenIdentity, TokenRefused
 from apiserver.ports import Objects, User
@@ -184,8 +186,7 @@ class ServiceAccountTokens:
             log.warning("cannot note the use of the token in secret %s/%s", metadata["namespace"], metadata["name"])
 
 
-@dataclass(frozen=True, slots=True)
-class Reference:
+class Reference(Struct, frozen=True):
     """The name and uid of an object, from a claim."""
 
     name: str

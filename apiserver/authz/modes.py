@@ -3,8 +3,9 @@ always allowed.
 """
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.fields import aggregate

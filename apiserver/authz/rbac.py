@@ -6,10 +6,10 @@ Bindings are indexed by subject, so that a request only looks at the bindings of
 import asyncio
 import logging
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import orjson
+from msgspec import Struct
 
 from apimachinery import Obj, errors, selectors
 from apimachinery.errors import StatusError, tolerate
@@ -29,8 +29,7 @@ REMEMBERED = 8192
 SubjectKey = tuple[str, str]  # kind ("User" or "Group") and name
 
 
-@dataclass(frozen=True, slots=True)
-class Grant:
+class Grant(Struct, frozen=True):
     """One binding as it applies to one of its subjects."""
 
     binding: str
@@ -118,8 +117,7 @@ class RbacIndex:
                 del self._grants[namespace]
 
 
-@dataclass(frozen=True, slots=True)
-class RbacDecision:
+class RbacDecision(Struct, frozen=True):
     """For one kind of request: allowed for every name, or for the listed ones. `problems` explains a refusal."""
 
     reason: str

@@ -13,13 +13,13 @@ import hashlib
 import secrets
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from pathlib import Path
 
 import orjson
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from msgspec import Struct
 
 from apimachinery import errors
 from apiserver.ports import Call, Connector, Objects, Receive, Scope, Send
@@ -224,15 +224,13 @@ _POLICY = (
 )
 
 
-@dataclass(frozen=True, slots=True)
-class PageResponse:
+class PageResponse(Struct, frozen=True):
     status: int
     headers: list[Header]
     body: bytes = b""
 
 
-@dataclass(frozen=True, slots=True)
-class _File:
+class _File(Struct, frozen=True):
     content_type: str
     #: Compressed by gzip.
     packed: bytes

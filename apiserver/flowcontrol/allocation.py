@@ -2,7 +2,8 @@
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from apimachinery import Obj
 from apiserver.flowcontrol.queues import Shape
@@ -33,8 +34,7 @@ class LevelSettings:
             self.shape = Shape(told.get("queues") or 64, told.get("handSize") or 8, told.get("queueLengthLimit") or 50)
 
 
-@dataclass(frozen=True, slots=True)
-class Seats:
+class Seats(Struct, frozen=True):
     """A level's share of the server's seats: nominal, minimum and maximum."""
 
     nominal: int
@@ -55,8 +55,7 @@ def nominal(server: int, levels: Sequence[LevelSettings]) -> dict[str, Seats]:
     return found
 
 
-@dataclass(slots=True)
-class SeatDemand:
+class SeatDemand(Struct):
     """The seats a level could use: its recent peak, and its smoothed demand, which remembers higher peaks."""
 
     highest: int = 0

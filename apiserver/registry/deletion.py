@@ -1,7 +1,8 @@
 """What a DELETE does to an object: removes it, or marks it until a kubelet or finalizers are done. Pure."""
 
 import copy
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from apimachinery import Obj, errors, fields, timestamps
 from apimachinery.integers import MAX_INT64
@@ -18,8 +19,7 @@ NAMED_BY_PLURAL = ("namespaces", _DEFINITIONS)
 CLEANUP = "customresourcecleanup.apiextensions.k8s.io"
 
 
-@dataclass(frozen=True, slots=True)
-class Options:
+class Options(Struct, frozen=True):
     grace: int | None = None
     policy: str = ""
     #: Preconditions. An empty value matches no object: the client has failed to fill it in.
@@ -28,8 +28,7 @@ class Options:
     orphan_dependents: bool | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class DeletionDecision:
+class DeletionDecision(Struct, frozen=True):
     """`changed` is the object to store, or what the answer shows of a removed one; None: as it is stored."""
 
     remove: bool

@@ -6,7 +6,6 @@ Every write goes through here, those of API requests and those of the apiserver 
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import partial
 from math import inf
 from typing import Any
@@ -53,8 +52,7 @@ SYSTEM_FIELDS = frozenset(("uid", "creationTimestamp", "selfLink", "deletionTime
 _SELECTORS_ASIDE_BYTES = 16 * 1024
 
 
-@dataclass(frozen=True, slots=True)
-class SeenAs:
+class SeenAs(Struct, frozen=True):
     """How admission sees a write through a subresource with a body of its own, such as scale."""
 
     subresource: str
@@ -155,8 +153,8 @@ class Writer:
         write.warnings += writing.prepare_create(info, obj, now)
         if info.strategy.names_requester:
             obj["spec"] |= write.user.info()
-        name, done = metadata.get("name") or "", False
-        settle = (side := self.sides.get(info.group_resource)) and await side.prepare(obj, None, write.dry_run)
+        name, side, done = metadata.get("name") or "", self.sides.get(info.group_resource), False
+        settle = await side.prepare(obj, None, write.dry_run) if side else None
         try:
             # From here on the object is only judged.
             await _judge(info, name, partial(validation.validate_create, info, obj), write, write.size)
@@ -311,7 +309,7 @@ class Writer:
         writing.prepare_subresource_update(info, subresource, new, old, self._clock.now())
         keep_times(writing.as_stored(info, new), old)
         side, done = None if subresource else self.sides.get(info.group_resource), False
-        settle = side and await side.prepare(new, old, write.dry_run)
+        settle = await side.prepare(new, old, write.dry_run) if side else None
         try:
             if subresource:
                 validate = partial(validation.validate_subresource_update, info, subresource, new, old)
@@ -369,9 +367,8 @@ class Writer:
                 return None
             if write.verb == "delete":  # as upstream, an update that removes an object answers with the old revision
                 final = final.at(at)
-            if settle := (side := self.sides.get(info.group_resource)) and await side.prepare(
-                None, entry.copy(), False
-            ):
+            side = self.sides.get(info.group_resource)
+            if side and (settle := await side.prepare(None, entry.copy(), False)):
                 await settle(True)
         return Written(final, removed=True)
 

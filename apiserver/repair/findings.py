@@ -6,8 +6,9 @@ import ipaddress
 import logging
 from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
 from enum import Enum
+
+from msgspec import Struct
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError, tolerate
@@ -32,8 +33,7 @@ class Step(Enum):
     DELETE = "delete the IPAddress"
 
 
-@dataclass(frozen=True, slots=True)
-class Finding:
+class Finding(Struct, frozen=True):
     #: The Service or IPAddress that the event is about.
     about: Obj
     #: The reason of the event that reports the finding; if empty, there is no event.
@@ -146,8 +146,7 @@ def owner(address: Obj) -> tuple[str, str] | None:
 PASSES = 3
 
 
-@dataclass(frozen=True, slots=True)
-class Ports:
+class Ports(Struct, frozen=True):
     taken: frozenset[int]
     #: Taken ports without a Service -> for how many more passes they stay taken.
     leaks: Mapping[int, int]

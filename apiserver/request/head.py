@@ -5,10 +5,11 @@ If a client sends the same head again, it is not parsed again: `serving/protocol
 
 from base64 import b64decode
 from collections.abc import Awaitable, Callable, Iterable
-from dataclasses import dataclass
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import parse_qsl
+
+from msgspec import Struct
 
 from apimachinery import errors
 from apimachinery.patch import managed
@@ -133,8 +134,7 @@ _VERBS = {"POST": "create", "GET": "get", "HEAD": "get", "PUT": "update", "PATCH
 _NAMESPACE_SUBRESOURCES = ("status", "finalize")
 
 
-@dataclass(slots=True)
-class RequestTarget:
+class RequestTarget(Struct):
     """`resource` is empty for paths outside the API; `verb` is then the method in lower case."""
 
     path: str
@@ -209,8 +209,7 @@ _STREAMS = (f"{JSON};stream=watch", f"{PROTOBUF};stream=watch")
 _TRANSFORMS = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 
-@dataclass(frozen=True, slots=True)
-class Representation:
+class Representation(Struct, frozen=True):
     """`transform` is the kind that the client wants instead of the object itself, in `meta.k8s.io/<version>`."""
 
     media_type: str = JSON

@@ -5,8 +5,9 @@ Unreadable values give 400; meaningless or contradictory options give 422 and na
 
 import unicodedata
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
+
+from msgspec import Struct
 
 from apimachinery import errors, fields, revisions
 from apimachinery.fields import FieldError, Path
@@ -82,8 +83,7 @@ def _manager(name: str) -> list[FieldError]:
 # -- Lists and watches
 
 
-@dataclass(frozen=True, slots=True)
-class ListOptions:
+class ListOptions(Struct, frozen=True):
     """Options of a list, a watch or the deletion of a collection; `revision` is None if absent."""
 
     revision: int | None = None

@@ -3,11 +3,11 @@
 import base64
 import heapq
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, NamedTuple
 
 import orjson
+from msgspec import Struct
 
 from apimachinery import errors
 from apiserver.storage.cache import CacheEntry, Change, Hint, ResourceCache, total
@@ -62,8 +62,7 @@ class TokenExpired(errors.StatusError):
         return {**super().body(), "metadata": {"continue": self._onward.text()}}
 
 
-@dataclass(frozen=True, slots=True)
-class ListQuery:
+class ListQuery(Struct, frozen=True):
     namespace: str = ""
     limit: int = 0
     token: Token | None = None
@@ -78,8 +77,7 @@ class ListQuery:
     is_of_one: bool = False
 
 
-@dataclass(frozen=True, slots=True)
-class Page:
+class Page(Struct, frozen=True):
     entries: list[CacheEntry]
     revision: int
     token: Token | None = None

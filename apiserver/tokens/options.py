@@ -1,10 +1,10 @@
 """The flags for signing tokens, and all answerers."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from functools import partial
 
 import orjson
+from msgspec import Struct
 
 from apimachinery import Obj, errors
 from apiserver.authn.chain import RequestAuthenticator
@@ -27,8 +27,7 @@ def declare(flags: FlagSet) -> None:
     flags.string("service-account-jwks-uri", "", "where others find our keys; by default this apiserver's address")
 
 
-@dataclass(frozen=True, slots=True)
-class Tokens:
+class Tokens(Struct, frozen=True):
     """`answerers` by (plural, subresource), `documents` by path."""
 
     answerers: Mapping[tuple[str, str], Answerer]
@@ -82,8 +81,7 @@ CONFIGURATION_PATH = "/.well-known/openid-configuration"
 CACHE_CONTROL = "public, max-age=3600"
 
 
-@dataclass(frozen=True, slots=True)
-class Document:
+class Document(Struct, frozen=True):
     """The answer to a GET of a plain path."""
 
     content_type: str

@@ -2,8 +2,9 @@
 
 import uuid
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from apimachinery import Obj, errors, timestamps
 from apimachinery.fields import SPEC, Path, invalid
@@ -25,8 +26,7 @@ EXTENDED_SECONDS = 365 * 24 * 3600
 _OPTIONS = ("dryRun", "fieldManager", "fieldValidation")
 
 
-@dataclass(frozen=True, slots=True)
-class Issuer:
+class Issuer(Struct, frozen=True):
     """The signing key's issuer, the default audiences and the allowed lifetimes; `maximum` 0 means none."""
 
     name: str

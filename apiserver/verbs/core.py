@@ -5,6 +5,7 @@ from dataclasses import dataclass, field
 from math import inf
 from typing import Any
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from apimachinery import errors
@@ -127,8 +128,7 @@ def field_validation(exchange: Exchange) -> str:
     return exchange.query.get("fieldValidation", "") or "Warn"
 
 
-@dataclass(frozen=True, slots=True)
-class Selection:
+class Selection(Struct, frozen=True):
     """Selectors of a query: a function (None: all match), their texts, and what an index can find of them."""
 
     matches: Matches | None = None

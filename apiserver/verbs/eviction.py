@@ -1,6 +1,6 @@
 """Evicts a pod: deletes it if its PodDisruptionBudget allows that."""
 
-from dataclasses import replace
+from msgspec.structs import replace
 
 from apimachinery import Obj, errors, timestamps
 from apimachinery.conditions import is_true

@@ -1,9 +1,10 @@
 """PATCH: changes an object by JSON patch, merge patch, strategic merge patch, or server-side apply."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any
+
+from msgspec import Struct
 
 from apimachinery import Obj, errors, fields
 from apimachinery.decode import unreadable_kind
@@ -61,8 +62,7 @@ async def patch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     await exchange.answer_json(201 if written.created else 200, core.rendered(exchange, info, written.entry))
 
 
-@dataclass(frozen=True, slots=True)
-class Merger:
+class Merger(Struct, frozen=True):
     """A patch: how it changes an object, its duplicate fields, and the wording of complaints about the result."""
 
     run: Merge

@@ -1,11 +1,11 @@
 """Renders entries in the requested form: the stored bytes, another version, a table, or only metadata."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from dataclasses import replace
 from typing import Any, TypeVar
 
 import msgspec
 import orjson
+from msgspec.structs import replace
 
 from apimachinery import Obj, protobuf
 from apimachinery.errors import StatusError

@@ -5,9 +5,10 @@ the resource, the operation and the scope, and is cached for each combination.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
+
+from msgspec import Struct
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
@@ -57,16 +58,14 @@ class Webhook:
         return MatchConditions(self.conditions)
 
 
-@dataclass(frozen=True, slots=True)
-class Invocation:
+class Invocation(Struct, frozen=True):
     """A webhook, and the version of the resource in which it gets the request."""
 
     hook: Webhook
     info: ResourceInfo
 
 
-@dataclass(frozen=True, slots=True)
-class Asked:
+class Asked(Struct, frozen=True):
     """Everything about a request that rules match."""
 
     info: ResourceInfo

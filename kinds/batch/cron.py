@@ -4,8 +4,9 @@ Used by validation and the CronJob controller. Errors have the words of the pars
 """
 
 import re
-from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta, tzinfo
+
+from msgspec import Struct
 
 from component_base import durations
 
@@ -34,16 +35,14 @@ _YEARS_AHEAD = 5
 _LAST = datetime(9990, 1, 1, tzinfo=UTC).timestamp()
 
 
-@dataclass(frozen=True, slots=True)
-class _Field:
+class _Field(Struct, frozen=True):
     """The values that a field allows; `star` if it was written as `*`."""
 
     values: frozenset[int]
     star: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Schedule:
+class Schedule(Struct, frozen=True):
     """When something recurs: by calendar fields, or every so many seconds."""
 
     fields: tuple[_Field, ...] = ()

@@ -201,7 +201,7 @@ def _is_plain(entry: Obj) -> bool:
     return (
         entry.get("operation") in {"Apply", "Update"}
         and entry.get("fieldsType") == "FieldsV1"
-        and not entry.get("subresource")
+        and len(entry.get("subresource") or "") <= 256
         and len(manager) <= 128
         and manager.isascii()
         and manager.isprintable()

@@ -1,7 +1,8 @@
 """Validation of a pod's three lists of containers, with their probes and lifecycle handlers."""
 
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass
+
+from msgspec import Struct
 
 from apimachinery import Obj, names
 from apimachinery.fields import (
@@ -33,8 +34,7 @@ EPHEMERAL_FIELDS = frozenset(
 )  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class Surroundings:
+class Surroundings(Struct, frozen=True):
     """Properties of the pod on which the rules for containers depend."""
 
     volumes: Mapping[str, Obj]

@@ -4,8 +4,9 @@ Stored roles are compiled to these rules when they change, so that a request onl
 """
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+from msgspec import Struct
 
 from apimachinery.fields import quote
 
@@ -15,8 +16,7 @@ _FIELDS = {"verbs": "verbs", "apiGroups": "groups", "resources": "resources"}
 _FIELDS |= {"resourceNames": "names", "nonResourceURLs": "paths"}
 
 
-@dataclass(frozen=True, slots=True)
-class AccessRule:
+class AccessRule(Struct, frozen=True):
     """Allows verbs on resources of API groups, possibly only for some names; or verbs on URL paths."""
 
     verbs: tuple[str, ...]

@@ -13,9 +13,10 @@ Bindings have the name of their role, unless another one follows after `=`, and 
 """
 
 import re
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
+
+from msgspec import Struct
 
 from kinds.rbac.reconciling import AUTOUPDATE
 from kinds.rbac.rules import AccessRule
@@ -28,8 +29,7 @@ LABELS = {"kubernetes.io/bootstrapping": "rbac-defaults"}
 _EVENTS = AccessRule(("create", "patch", "update"), ("", "events.k8s.io"), ("events",))
 
 
-@dataclass(frozen=True, slots=True)
-class Role:
+class Role(Struct, frozen=True):
     """`namespace` is empty for a ClusterRole; `gathers` are the labels of roles whose rules it takes over."""
 
     name: str
@@ -48,8 +48,7 @@ class Role:
         return obj
 
 
-@dataclass(frozen=True, slots=True)
-class Binding:
+class Binding(Struct, frozen=True):
     """`name` is the role's unless given."""
 
     role: str

@@ -124,7 +124,10 @@ def test_clients_learn_which_authorities_are_accepted(authority: CertificateAuth
     there, back = ssl.MemoryBIO(), ssl.MemoryBIO()
     asking = client_context(tmp_path)
     asking.maximum_version = ssl.TLSVersion.TLSv1_2  # later ones encrypt the names
-    for end in (asking.wrap_bio(back, there), accepting.wrap_bio(there, back, server_side=True)):
+    for end in (
+        asking.wrap_bio(back, there, server_hostname="127.0.0.1"),
+        accepting.wrap_bio(there, back, server_side=True),
+    ):
         with pytest.raises(ssl.SSLWantReadError):
             end.do_handshake()
     said = back.read()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, MutableMapping
-from dataclasses import replace
 from functools import partial
 from typing import Any
 from unittest.mock import AsyncMock
 
 import httpx
 import pytest
+from msgspec.structs import replace
 
 from apimachinery import Obj, errors
 from apiserver.aggregation import backends as registration

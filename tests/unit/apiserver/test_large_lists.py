@@ -1,11 +1,11 @@
 """A page costs what it holds, not what the cluster holds."""
 
-from dataclasses import replace
 from random import Random
 from types import SimpleNamespace
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from apiserver.encryption.store import UNREADABLE
 from apiserver.storage.cache import ResourceCache

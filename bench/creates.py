@@ -4,14 +4,18 @@ Scheduler and controllers run, so each object also goes to those who watch them;
 planes run at the same time and are asked in turns, so that a busy moment of the machine hits both. A second between the
 turns lets each side finish what its creates have left.
 
+With `--workers` alone, they are compared with one worker, and so are as many whole planes that share the connections
+and nothing else. CPU is then that of the apiservers only.
+
 The disk is that of the folder for temporary files: with TMPDIR=/dev/shm an fsync takes no time.
 """
 
+import asyncio
 import os
 import time
 from base64 import b64encode
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
 
 import uvloop
@@ -53,35 +57,48 @@ CASES: dict[str, Case] = {
 }
 
 
-def turn(plane: Plane, case: Case) -> tuple[float, float]:
-    """Creates in a second, and milliseconds of CPU that the whole plane spent on each."""
-    time.sleep(1.0)
-    (connections, count, path, body), name, before = case, f"m{time.time_ns() // 10**8:x}", sum(plane.cpu().values())
-    rate = lean_http.rate(plane.config, connections, count, lambda c, n: c.prepared("POST", path, body(f"{name}-{n}")))
-    return uvloop.run(rate), (sum(plane.cpu().values()) - before) / count * 1000
+async def turn(planes: list[Plane], case: Case, counted: tuple[str, ...]) -> tuple[float, float]:
+    """Creates in a second, and milliseconds of CPU for each in the `counted` services. Handshakes do not count."""
+    (connections, count, path, body), name = case, f"m{time.time_ns() // 10**8:x}"
+
+    def used() -> float:
+        return sum(seconds for plane in planes for service, seconds in plane.cpu().items() if service in counted)
+
+    await asyncio.sleep(1.0)
+    async with AsyncExitStack() as stack:
+        shares = (lean_http.opened(plane.config, -(-connections // len(planes))) for plane in planes[:connections])
+        senders = [one for share in shares for one in await stack.enter_async_context(share)]
+        ready = [senders[0].prepared("POST", path, body(f"{name}-{number}")) for number in range(count)]
+        before, began = used(), time.monotonic()
+        await lean_http.send(senders, count, lambda _, number: ready[number])
+        return count / (time.monotonic() - began), (used() - before) / count * 1000
 
 
 def main() -> None:
     parser = beside.options(__doc__, turns=9)
     parser.add_argument("--workers", type=int, help="of our apiserver; without --upstream, it is compared with one")
     given = parser.parse_args()
-    sides: dict[str, tuple[Path | None, int | None]] = {"ours": (None, given.workers)}
-    if given.upstream:
-        sides["upstream"] = given.upstream.resolve(), None
-    elif given.workers:
-        sides["one worker"] = None, 1
     with ExitStack() as stack:
-        planes = []
-        for upstream, workers in sides.values():
-            flags = [f"--workers={workers}"] if workers else []
-            planes.append(stack.enter_context(started(upstream, serving=flags, elects=True)))
-            planes[-1].start_scheduler()
+
+        def plane(upstream: Path | None = None, workers: int = 0) -> Plane:
+            one = stack.enter_context(started(upstream, serving=[f"--workers={workers}"] * bool(workers), elects=True))
+            one.start_scheduler()
+            return one
+
+        sides = {"ours": [plane(workers=given.workers)]}
+        counted = tuple(sides["ours"][0].processes)
+        if given.upstream:
+            sides["upstream"] = [plane(given.upstream.resolve())]
+        elif given.workers:  # planes that share nothing show what no design of workers could save
+            sides |= {"apart": [plane() for _ in range(given.workers)], "one worker": [plane()]}
+            counted = ("apiserver",)
         time.sleep(5.0)  # services still load what they need
         heads = "".join(f"{side:>12}{'CPU ms':>8}" for side in sides)
-        print(f"{'connections':24}{heads}{'   ratio     CPU' if len(sides) == 2 else ''}")
+        print(f"{'connections':24}{heads}{'   ratio     CPU' * (len(sides) - 1)}")
         for what, case in CASES.items():
-            turns = [[turn(plane, case) for plane in planes] for _ in range(given.turns)]
+            turns = [[uvloop.run(turn(one, case, counted)) for one in sides.values()] for _ in range(given.turns)]
             found, each = [*map(beside.medians, zip(*turns, strict=True))], [one[0][0] / one[-1][0] for one in turns]
             row = "  ".join(f"{rate:8.0f}/s{cpu:8.2f}" for rate, cpu in found)
-            spread = f"  (turns: {min(each):.1f} to {max(each):.1f})" if len(sides) == 2 else ""
-            print(f"{case[0]:<4}{what:22}{row}{beside.ratios(found, 0, 1)}{spread}", flush=True)
+            row += "".join(beside.ratios([side, found[-1]], 0, 1) for side in found[:-1])
+            spread = f"  (turns: {min(each):.1f} to {max(each):.1f})" if len(sides) > 1 else ""
+            print(f"{case[0]:<4}{what:22}{row}{spread}", flush=True)

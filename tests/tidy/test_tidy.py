@@ -220,3 +220,16 @@ def test_every_file_that_is_named_in_words_is_there() -> None:
             if not any((folder / name).exists() for folder in (path.parent, package, ROOT)):
                 missing.append(f"{path.relative_to(ROOT)} -> {name}")
     assert not missing, missing
+
+
+def test_no_function_writes_to_its_class() -> None:
+    """Each such write makes Python forget where the attributes of the class and its subclasses are."""
+    found = [
+        f"{path.relative_to(ROOT)}:{node.lineno}"
+        for path in sources()
+        for owner in parsed(path).body
+        if isinstance(owner, ast.ClassDef)
+        for node in ast.walk(owner)
+        if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == owner.name
+    ]
+    assert not found, "keep such state in an object that they share"

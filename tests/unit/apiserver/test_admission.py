@@ -133,6 +133,12 @@ class TestNamespaceLifecycle:
         error = await refused(chain, request("configmaps", {"metadata": {"name": "c"}}))
         assert error.code == 403
 
+    async def test_the_deletion_of_another_costs_no_look(self, objects: MemoryObjects, chain: Chain) -> None:
+        other = {"metadata": {"name": "other"}}
+        await admit(chain, request("namespaces", None, operation=Operation.DELETE, old=other, namespace=""))
+        objects.get = lambda *_: pytest.fail("its phase is known")  # type: ignore[method-assign]
+        await admit(chain, request("configmaps", {"metadata": {"name": "c"}}))
+
     @pytest.mark.parametrize("name", ["default", "kube-system", "kube-public"])
     async def test_three_never_end(self, chain: Chain, name: str) -> None:
         old = {"metadata": {"name": name}}

@@ -33,6 +33,7 @@ from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
 from component_base.pki import CertificateAuthority, Usage, signing_key_pair, subject_name
 from component_base.rng import system_rng
+from serving import client_certificates
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import START, MemoryObjects, info
 
@@ -159,6 +160,15 @@ class TestCertificates:
         (tmp_path / "ca.crt").write_text("broken")
         clock.advance(11)
         assert await chain.authenticate(new) != ANONYMOUS
+
+    async def test_a_subject_is_read_once(
+        self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
+    ) -> None:
+        monkeypatch.setattr(client_certificates, "common_name", read := Mock(wraps=client_certificates.common_name))
+        nodes = {name: der(authority.issue(name).certificate) for name in ("one", "other")}
+        for name in [*nodes] * 3:
+            assert (await chain.authenticate(Credentials({}, nodes[name])) or ANONYMOUS).name == name
+        assert read.call_count == 2
 
     async def test_a_server_certificate_is_none_of_a_client(
         self, chain: RequestAuthenticator, authority: CertificateAuthority

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from component_base import jwt
 from component_base.foreign_keys import load_key, signs
 from tests.unit.component_base.rsa_keys import A, B, C, pem
 
@@ -17,6 +20,12 @@ def test_a_good_key_signs() -> None:
 def test_nobody_waits_for_a_search_for_primes_and_yet_keys_without_them_are_found() -> None:
     key = load_key(pem(A * B, C))
     assert not signs(key)
+
+
+def test_tokens_are_never_signed_with_such_a_key(tmp_path: Path) -> None:
+    (file := tmp_path / "sa.key").write_bytes(pem(A * B, C))
+    with pytest.raises(ValueError, match=r"sa\.key .* its signatures are wrong"):
+        jwt.load_private_key(file)
 
 
 @pytest.mark.parametrize("part", ["d", "dmp1", "dmq1", "iqmp"])

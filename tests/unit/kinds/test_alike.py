@@ -12,6 +12,7 @@ from apimachinery.alike import Remembered, content
 from apimachinery.fields import Path
 from apimachinery.patch import managed
 from kinds import resources, writing
+from kinds.parts.metadata import object_meta
 from kinds.podspec import validation
 from kinds.podspec.validation import bearer_of, pod_spec
 from kinds.writing import advice
@@ -67,6 +68,26 @@ def test_a_template_is_not_judged_by_a_pod() -> None:
     assert complaints(spec(resourceClaims=claims), {"name": "p"}) == []
     mirror = {"name": "p", "annotations": {"kubernetes.io/config.mirror": "x"}}
     assert complaints(spec(resourceClaims=claims), mirror) != []
+
+
+def test_a_mount_cannot_name_the_volume_by_what_stands_for_all() -> None:
+    def mounted(name: str) -> dict[str, Any]:
+        mounts = [{"name": f"kube-api-access-{name}", "mountPath": "/token"}]
+        volumes = [{"name": "kube-api-access-aaaaa", "emptyDir": {}}, {"name": "of-a-webhook", "emptyDir": {}}]
+        return spec(volumes=volumes, containers=[{"name": "c", "image": "i", "volumeMounts": mounts}])
+
+    assert complaints(mounted("aaaaa"), {"name": "p"}) == []
+    for name in ("00000", "bbbbb"):
+        assert "Not found" in "".join(complaints(mounted(name), {"name": "p"}))
+
+
+def test_managers_of_a_status_cost_no_more_to_check_than_others() -> None:
+    def errors(subresource: str) -> list[Any]:
+        entry = {"manager": "kubelet", "operation": "Update", "fieldsType": "FieldsV1", "subresource": subresource}
+        return [*object_meta({"name": "p", "managedFields": [entry]}, False, lambda _: [])]
+
+    assert lines_run(lambda: errors("status")) == lines_run(lambda: errors(""))
+    assert (len(errors("s" * 256)), len(errors("s" * 257))) == (0, 1)
 
 
 def test_the_name_that_admission_makes_up_does_not_matter_but_two_equal_ones_do() -> None:

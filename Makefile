@@ -129,7 +129,7 @@ bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) crea
 bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 cores, of which two real ones are enough (as root), beside upstream's (UPSTREAM=folder)
 	$(PY) -m bench cores $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-creates: compiled           ## ConfigMaps, pods and Secrets created through a running control plane, beside upstream's (UPSTREAM=folder; 4 minutes), or WORKERS=2 beside one
+bench-creates: compiled           ## ConfigMaps, pods and Secrets created through a running control plane, beside upstream's (UPSTREAM=folder; 4 minutes), or WORKERS=2 beside one, and beside two planes
 	$(PY) -m bench creates $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(WORKERS),--workers $(WORKERS))
 
 bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, beside upstream's (UPSTREAM=folder; 2 minutes)

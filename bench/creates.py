@@ -66,7 +66,7 @@ async def turn(planes: list[Plane], case: Case, counted: tuple[str, ...]) -> tup
 
     await asyncio.sleep(1.0)
     async with AsyncExitStack() as stack:
-        shares = (lean_http.opened(plane.config, -(-connections // len(planes))) for plane in planes[:connections])
+        shares = (lean_http.opened(one.config, (connections + n) // len(planes)) for n, one in enumerate(planes))
         senders = [one for share in shares for one in await stack.enter_async_context(share)]
         ready = [senders[0].prepared("POST", path, body(f"{name}-{number}")) for number in range(count)]
         before, began = used(), time.monotonic()
@@ -93,8 +93,7 @@ def main() -> None:
             sides |= {"apart": [plane() for _ in range(given.workers)], "one worker": [plane()]}
             counted = ("apiserver",)
         time.sleep(5.0)  # services still load what they need
-        heads = "".join(f"{side:>12}{'CPU ms':>8}" for side in sides)
-        print(f"{'connections':24}{heads}{'   ratio     CPU' * (len(sides) - 1)}")
+        print(f"{'connections':23}", *(f"{side:>11}  CPU ms" for side in sides), "  ratio     CPU " * (len(sides) - 1))
         for what, case in CASES.items():
             turns = [[uvloop.run(turn(one, case, counted)) for one in sides.values()] for _ in range(given.turns)]
             found, each = [*map(beside.medians, zip(*turns, strict=True))], [one[0][0] / one[-1][0] for one in turns]

@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from dataclasses import dataclass
 
 import orjson
+from msgspec import Struct
 
 from apimachinery import Obj
 from apiserver.audit.log_file import RotatedFile, StandardOutput
@@ -32,8 +33,7 @@ MOST_SENDING = 100
 LAST_SECONDS = 5.0
 
 
-@dataclass(frozen=True, slots=True)
-class Truncation:
+class Truncation(Struct, frozen=True):
     """Upstream's rule: an Event that is too big loses its bodies; if it is still too big, it is dropped."""
 
     max_event: int
@@ -85,8 +85,7 @@ class LogBackend:
         self._file.close()
 
 
-@dataclass(frozen=True, slots=True)
-class BatchOptions:
+class BatchOptions(Struct, frozen=True):
     """`per_second` is the average rate of batches and `burst` how many may go at once; 0 means no limit."""
 
     buffer: int

@@ -4,7 +4,6 @@ A pure function of the user and the request; the answer plays no part.
 """
 
 import logging
-from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any, Literal
 
@@ -38,8 +37,7 @@ LEVELS["RequestResponse"] = Level.REQUEST_RESPONSE
 LEVEL_NAMES = {level: name for name, level in LEVELS.items()}
 
 
-@dataclass(frozen=True, slots=True)
-class AuditDecision:
+class AuditDecision(Struct, frozen=True):
     """How much of a request is logged; `omitted` are the stages that are not."""
 
     level: Level = Level.NONE
@@ -113,8 +111,7 @@ class _File(Struct, frozen=True):
     omitManagedFields: bool | None = None
 
 
-@dataclass(frozen=True, slots=True)
-class AuditPolicy:
+class AuditPolicy(Struct, frozen=True):
     rules: tuple[tuple[AuditRule, AuditDecision], ...]
     otherwise: AuditDecision
 

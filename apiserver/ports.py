@@ -256,9 +256,9 @@ class Call(Struct, frozen=True):
     query: Sequence[tuple[str, str]]
     headers: Mapping[str, str]
     #: For the answer's headers.
-    warnings: list[str] = field(default_factory=list)
+    warnings: list[str] = []
     #: For the audit log.
-    annotations: dict[str, str] = field(default_factory=dict)
+    annotations: dict[str, str] = {}
 
 
 class Connector(Protocol):

@@ -31,7 +31,7 @@ from apiserver.tokens import options as tokens
 from component_base import issuers, jwt
 from component_base.clock import Clock
 from component_base.flags import FlagSet, Values
-from component_base.pki import CertificateAuthority, Usage, signing_key_pair, subject_name
+from component_base.pki import CertificateAuthority, Usage, common_name, signing_key_pair, subject_name
 from component_base.rng import system_rng
 from serving import client_certificates
 from tests.manual_clock import ManualClock
@@ -164,7 +164,7 @@ class TestCertificates:
     async def test_a_subject_is_read_once(
         self, chain: RequestAuthenticator, authority: CertificateAuthority, monkeypatch: pytest.MonkeyPatch
     ) -> None:
-        monkeypatch.setattr(client_certificates, "common_name", read := Mock(wraps=client_certificates.common_name))
+        monkeypatch.setattr(client_certificates, "common_name", read := Mock(wraps=common_name))
         nodes = {name: der(authority.issue(name).certificate) for name in ("one", "other")}
         for name in [*nodes] * 3:
             assert (await chain.authenticate(Credentials({}, nodes[name])) or ANONYMOUS).name == name

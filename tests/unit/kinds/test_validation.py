@@ -126,6 +126,14 @@ def test_accepts_pods(body: Obj) -> None:
             ['spec.containers[1].name: Duplicate value: "c"'],
         ),
         (
+            pod(containers=[{"image": "i"}, {"image": "i"}]),
+            [
+                'spec.containers[1].name: Duplicate value: ""',
+                "spec.containers[0].name: Required value",
+                "spec.containers[1].name: Required value",
+            ],
+        ),
+        (
             container(image=" i"),
             ['spec.containers[0].image: Invalid value: " i": must not have leading or trailing whitespace'],
         ),

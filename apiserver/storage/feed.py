@@ -232,13 +232,12 @@ class Feed:
         for name, cache in known.items():
             if self._caches.get(name) is cache:
                 cache.load(found.pop(name), revision, now, self._changed.get(cache.prefix, self._began))
+            if revision >= self.revision:  # or a list would give a restored store's objects with the later revision
                 await asyncio.sleep(0)
         for cache in [one for name, one in self._caches.items() if known.get(name) is not one]:
             self._drop(cache)  # it was made meanwhile, at the earlier revision; the next request makes a new one
-        if revision < self.revision:
-            log.warning(
-                "the store went back from revision %d to %d: it was restored or replaced", self.revision, revision
-            )
+        if (before := self.revision) > revision:
+            log.warning("the store went back from revision %d to %d: it was restored or replaced", before, revision)
             self.revision = revision
         self._advance(revision)
 

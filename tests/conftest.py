@@ -23,6 +23,9 @@ settings.register_profile(
 )
 settings.load_profile("skiff")
 
+# A command that names no folder must neither see nor change the cluster that a developer has on this host.
+os.environ["SKIFF_STATE_DIR"] = "/proc/no-cluster"
+
 #: Skips that are allowed in CI: they depend on the host's kernel and runtime.
 EXCUSED = ("this host has no", "this runc does not know")
 

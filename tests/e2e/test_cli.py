@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from tests.e2e.cluster import SKIFF, Cluster, Kubectl, eventually
+from tests.e2e.cluster import NODE_IP, SKIFF, Cluster, Kubectl, eventually
 from tests.e2e.test_healing import SERVICES
 
 
@@ -28,11 +28,12 @@ def started_again(cluster: Cluster, before: dict[str, int]) -> set[str]:
     return {name for name, pid in cluster.pids().items() if pid != before[name]}
 
 
-def test_doctor_finds_this_host_fit(cluster: Cluster) -> None:
-    result = cluster.run(SKIFF, "doctor", check=False)
-    assert "ok    containerd:" in result.stdout
-    assert "FAIL" not in result.stdout
-    assert result.returncode == 0
+def test_doctor_finds_this_host_and_its_cluster_fit(cluster: Cluster) -> None:
+    shown = eventually(lambda: cluster.skiff("doctor").stdout, "doctor finds nothing that is necessary missing")
+    assert "ok    containerd:" in shown
+    assert f"ok    address of this node: {NODE_IP}\n" in shown
+    assert "ok    kubelet: ready" in shown
+    assert "FAIL" not in shown
 
 
 def test_logs_of_a_service_and_of_none(cluster: Cluster) -> None:

@@ -29,7 +29,7 @@ def test_near_names() -> None:
 
 def test_a_missing_dockerfile(tmp_path: Path) -> None:
     assert f"there is no Dockerfile in {tmp_path}; name another file with -f" in said(
-        "image", "build", "-t", "app:1", str(tmp_path)
+        "image", "build", "-t", "app:1", str(tmp_path), f"--state-dir={tmp_path}"
     )
 
 

@@ -1,8 +1,8 @@
 """The node lifecycle controller: silent nodes become Unknown and their pods unready, and conditions give taints
 (upstream's pkg/controller/nodelifecycle).
 
-A node is alive while this process sees changes of its Lease or status: clocks of other hosts do not matter. Taints that
-evict pods come at the rate of the node's zone (`zones.py`), and not at all while no zone has a node that reports.
+A node is alive while this process sees changes of its Lease or of Ready's heartbeat: other hosts' clocks do not matter.
+Taints that evict pods come at the rate of the node's zone (`zones.py`), and not while no zone has a node that reports.
 """
 
 from collections.abc import Callable, Sequence
@@ -119,7 +119,7 @@ class NodeLifecycleController(Controller):
             text = f"Node {key} event: Removing Node {key} from Controller"
             return NOTHING if gone is None else Plan([[Event(gone, "Normal", "RemovingNode", text)]])
         left = self._time_left(node)
-        changed = conditions_when_silent(node, now) if left <= 0 else []
+        changed = status_when_silent(node, now) if left <= 0 and not node.is_silent else None
         path = f"/api/v1/nodes/{key}"
         batch: list[Action] = []
         reference = {"apiVersion": "v1", "kind": "Node", "name": key, "uid": node.metadata.uid}
@@ -128,7 +128,7 @@ class NodeLifecycleController(Controller):
             text = f"Node {key} event: Registered Node {key} in Controller"
             batch.append(Event(reference, "Normal", "RegisteredNode", text))
         if changed:
-            batch.append(Patch(f"{path}/status", {"status": {"conditions": changed}}, STRATEGIC))
+            batch.append(Patch(f"{path}/status", {"status": changed}, STRATEGIC))
             self._heard[key].was_ready = is_true(node.status.conditions, "Ready")
             if self._heard[key].was_ready:
                 text = f"Node {key} status is now: NodeNotReady"
@@ -167,14 +167,14 @@ class NodeLifecycleController(Controller):
     def _time_left(self, node: Node) -> float:
         """Seconds until the node counts as unreachable; zero or negative if it does."""
         name, now = node.metadata.name, self._clock.monotonic()
-        shown = tuple((one.type, one.lastHeartbeatTime) for one in node.status.conditions)
+        ready = condition(node.status.conditions, "Ready")  # problem detectors write others, also beside a dead kubelet
+        shown = () if ready is None else (ready.lastHeartbeatTime,)
         heard = self._heard.setdefault(name, Heard(None, shown, now))
         if heard.status != shown:
             if heard.status or not node.is_silent:
                 heard.at = now
             heard.status = shown
-        grace = self._grace if condition(node.status.conditions, "Ready") is not None else self._startup_grace
-        return heard.at + grace - now
+        return heard.at + (self._startup_grace if ready is None else self._grace) - now
 
     def _unready_pods(self, node: str, now: float) -> list[Batches]:
         """Marks the pods of a silent node as not ready, so that endpoints no longer include them."""
@@ -212,16 +212,16 @@ class Heard:
     """The last sign of life of one node."""
 
     renewed: str | None
-    status: tuple[tuple[str, str | None], ...]
+    status: tuple[str | None, ...]  # the heartbeat of Ready; empty without that condition
     at: float
     #: Before it fell silent.
     was_ready: bool = True
 
 
-def conditions_when_silent(node: Node, now: float) -> list[dict[str, Any]]:
-    """The conditions of a silent node: all watched ones become Unknown. Empty if they are already."""
-    changed = []
-    for kind in WATCHED:
+def status_when_silent(node: Node, now: float) -> dict[str, Any]:
+    """A strategic merge patch by which all watched conditions become Unknown; missing ones are added at the end."""
+    changed, order = [], dict.fromkeys([*(one.type for one in node.status.conditions), *WATCHED])
+    for kind in (one for one in order if one in WATCHED):
         old = condition(node.status.conditions, kind)
         new = {"type": kind, "status": "Unknown", "lastTransitionTime": timestamps.format(now)}
         if old is None:
@@ -230,25 +230,21 @@ def conditions_when_silent(node: Node, now: float) -> list[dict[str, Any]]:
         elif old.status != "Unknown":
             new |= {"reason": "NodeStatusUnknown", "message": "Kubelet stopped posting node status."}
             changed.append({**new, "lastHeartbeatTime": old.lastHeartbeatTime})
-    return changed
+    return {"$setElementOrder/conditions": [{"type": kind} for kind in order], "conditions": changed}
 
 
 def wanted_taints(node: Node, now: float) -> list[Taint]:
     """All taints for the node: its other taints, and those that follow from its conditions."""
     known = {c.type: c.status for c in node.status.conditions}
-    ready = known.get("Ready")
-    effects: list[tuple[str, str]] = []
-    if ready == "False":
-        effects += [(NOT_READY, "NoSchedule"), (NOT_READY, "NoExecute")]
-    elif ready == "Unknown" or (ready is None and known):
-        effects += [(UNREACHABLE, "NoSchedule"), (UNREACHABLE, "NoExecute")]
-    elif ready is None:
-        effects += [(NOT_READY, "NoSchedule")]
+    trouble = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(known.get("Ready", ""))
+    effects = [(trouble, "NoSchedule"), (trouble, "NoExecute")] if trouble else []
+    if "Ready" not in known:  # nothing says that evictions should begin, or end
+        effects += [(t.key, t.effect) for t in node.spec.taints if drives_away(t)]
     effects += [(key, "NoSchedule") for kind, key in CONDITION_TAINTS.items() if known.get(kind) == "True"]
     if node.spec.unschedulable:
         effects.append((UNSCHEDULABLE, "NoSchedule"))
     present = {(t.key, t.effect): t for t in node.spec.taints}
-    result = [t for t in node.spec.taints if t.key not in OWN_TAINTS]
+    result = [t for t in node.spec.taints if not (drives_away(t) or (t.key in OWN_TAINTS and t.effect == "NoSchedule"))]
     added = timestamps.format(now)
     return result + [present.get(one) or Taint(*one, timeAdded=added) for one in effects]
 

@@ -183,3 +183,13 @@
   - create: *agent
   - create: {<<: *pod, metadata: {name: stray, labels: {app: web}}, spec: {<<: *containers, nodeSelector: {tier: hot}}}
   ends: {Pod stray: {metadata: {ownerReferences: [{name: agent}]}, status: {phase: Pending}}}
+- shows: what others say of a lost node stays
+  story:
+  - {node: a, power: false}
+  - wait: 70
+  - {node: a, subresource: status, patch: {status: {conditions: [{type: DiskPressure, status: "True", reason: Said}]}}}
+  ends: {Node a: {status: {conditions: [{type: Ready, status: Unknown}, {type: MemoryPressure}, {type: DiskPressure, status: "True", reason: Said}, {type: PIDPressure}]}}}
+- shows: taints with the keys of conditions stay if they have another effect
+  story:
+  - {node: a, patch: {spec: {taints: [{key: node.kubernetes.io/memory-pressure, effect: NoExecute}, {key: node.kubernetes.io/memory-pressure, effect: NoSchedule}]}}}
+  ends: {Node a: {spec: {taints: [{key: node.kubernetes.io/memory-pressure, effect: NoExecute}]}}}

@@ -4,6 +4,7 @@ from typing import Any
 
 import pytest
 
+from apimachinery.patch import strategic
 from controller_manager import options
 from controller_manager.catalog import ENTRIES, Parts
 from controller_manager.node.eviction import TaintEvictionController
@@ -13,6 +14,7 @@ from controller_manager.node.object_ttl import ANNOTATION, ObjectTtlController
 from controller_manager.node.pod_gc import LOST_SECONDS, QUARANTINE_SECONDS, PodGcController
 from controller_manager.views import Taint
 from kinds.podspec.node_matching import Toleration, tolerates
+from kinds.resources import find_kind
 from kubeclient.plan import Event, Plan
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, deletes, events, patches, pod
 from tests.unit.controller_manager.world import World
@@ -179,7 +181,17 @@ def test_a_node_made_again_is_not_judged_by_the_last_words_of_the_old_one() -> N
     life.caches.drop(LEASES, life.caches.put(LEASES, lease("n1", "2")))
     life.caches.clock.advance(3600)
     life.caches.put(NODES, {"metadata": {"name": "n1"}})
-    assert [patch.path for patch in patches(life.plan())] == ["/api/v1/nodes/n1"], "a taint, but no condition yet"
+    plan = life.plan()
+    assert not patches(plan)
+    assert 59 < (plan.requeue_after or 0) < 61, "it has all the time of a new node"
+
+
+@pytest.mark.parametrize("conditions", [[], [condition("NetworkUnavailable", "False")]])
+def test_a_node_that_has_not_said_whether_it_is_ready_has_no_taints(conditions: list[dict[str, Any]]) -> None:
+    life, admitted = Life(), {"key": "node.kubernetes.io/not-ready", "effect": "NoSchedule"}
+    life.caches.put(NODES, node("ready"))
+    life.caches.put(NODES, {**node(taints=[admitted]), "status": {"conditions": conditions}})
+    assert [patch.body["spec"] for patch in patches(life.plan())] == [{"taints": None}]
 
 
 def test_a_silent_node_becomes_unknown_tainted_and_its_pods_unready() -> None:
@@ -198,6 +210,32 @@ def test_a_silent_node_becomes_unknown_tainted_and_its_pods_unready() -> None:
     assert (told.reference["name"], told.reason, told.message) == ("web", "NodeNotReady", "Node is not ready")
     life.caches.put(NODES, {**life.node, **status.body})
     assert effects(patches(life.plan())[0]) == {"NoSchedule"}
+
+
+@pytest.mark.parametrize(("kind", "is_lost"), [("KernelDeadlock", True), ("DiskPressure", True), ("Ready", False)])
+def test_only_heartbeats_of_ready_are_signs_of_life(kind: str, is_lost: bool) -> None:
+    """A node problem detector goes on reporting when the kubelet beside it has died."""
+    life = Life()
+    for second in range(2):
+        life.plan()
+        life.caches.clock.advance(30)
+        body = node()
+        others = [one for one in body["status"]["conditions"] if one["type"] != kind]
+        beat = {**condition(kind, str(kind == "Ready")), "lastHeartbeatTime": f"2026-01-01T00:00:0{second}Z"}
+        life.caches.put(NODES, {**body, "status": {"conditions": [*others, beat]}})
+    assert [reason for reason, _ in events(life.plan())] == ["NodeNotReady"] * is_lost
+
+
+def test_the_conditions_of_a_silent_node_keep_their_order() -> None:
+    life, kinds = Life(), ["NetworkUnavailable", "MemoryPressure", "Ready"]
+    body = {**node(), "status": {"conditions": [condition(kind, str(kind == "Ready")) for kind in kinds]}}
+    life.caches.put(NODES, body)
+    life.plan()
+    life.caches.clock.advance(51)
+    (patch,), info = patches(life.plan()), find_kind("", "v1", "Node")
+    assert info is not None
+    after = strategic.apply(body, patch.body, info)
+    assert [one["type"] for one in after["status"]["conditions"]] == [*kinds, "DiskPressure", "PIDPressure"]
 
 
 def test_a_taint_that_is_added_while_a_node_falls_silent_stays() -> None:

@@ -192,7 +192,7 @@ def status_patch(status: Obj, before: Obj) -> Obj:
 
 
 def transitions(status: Obj, before: Obj) -> list[str]:
-    """The event reasons for conditions that have changed."""
+    """The event reasons for our own conditions that have changed. A stored `status` also has what others wrote."""
     old = {c["type"]: c["status"] for c in before.get("conditions") or ()}
     reasons = []
     for condition in status["conditions"]:
@@ -201,6 +201,7 @@ def transitions(status: Obj, before: Obj) -> list[str]:
             continue
         if kind == "Ready":
             reasons.append("NodeReady" if now == "True" else "NodeNotReady")
-        else:
-            reasons.append(condition["reason"].replace("Kubelet", "Node", 1))
+        elif kind in _PRESSURES and now in ("True", "False"):
+            (bad, _), (good, _) = _PRESSURES[kind]
+            reasons.append(f"NodeHas{bad if now == 'True' else good}")
     return reasons

@@ -23,6 +23,7 @@ _TABLE = Path(__file__).with_suffix(".txt").read_text().partition("\n\n")[2]
 _MEANINGS = re.findall(r"^(\S.*)\n((?:  .+\n)+)", _TABLE, re.MULTILINE)
 #: For so many seconds after its end, a container counts as troubled although it runs again.
 RECENT = 600.0
+LOST = "its node may be lost"  # kubelets say why a pod is not ready, the node lifecycle controller does not
 #: Conditions that mean trouble if they are true, and those that do if they are not. Others may be either.
 _BAD = re.compile("Pressure|Unavailable|Fail|Remaining|Degraded|Stalled|Conflicted")
 _GOOD = re.compile("Ready|Available|Able|Active|Established|Healthy|Synced|Accepted|Programmed|Progressing|Resolved")
@@ -152,8 +153,8 @@ def troubles(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, s
         is_lost = before.get("reason", "").endswith("Unknown")  # with its node, which is not the container's fault
         is_over = "running" in state and (is_lost or now - timestamps.parse_or(before.get("finishedAt"), 0) > RECENT)
         is_over |= one["name"] in sidecars and status["phase"] in ("Succeeded", "Failed")  # the kubelet has stopped it
-        if waiting.get("message") and waiting["reason"] != "CrashLoopBackOff":
-            found.append((f"{waiting['reason']}: {waiting['message']}", one["name"]))
+        if waiting.get("message") and waiting.get("reason") != "CrashLoopBackOff":
+            found.append((f"{waiting.get('reason', 'Waiting')}: {waiting['message']}", one["name"]))
         elif ended and not is_over and (ended["exitCode"] or ended is before):
             text = f"{ended.get('reason')}: {ended.get('message') or ''} exit code {ended['exitCode']}"
             found.append((text, one["name"]))
@@ -169,7 +170,7 @@ def troubles(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, s
             found.append((f"{event['reason']}: {event['message']}", place))
     if status.get("reason"):
         found.append((f"{status['reason']}: {status.get('message')}", ""))
-    waits = f"the pod is not ready, and no event says that anything is wrong ({ready.get('message')})"
+    waits = f"the pod is not ready, and no event says that anything is wrong ({ready.get('message') or LOST})"
     return [*found, (waits if status.get("startTime") else "not taken up", "")]
 
 

@@ -116,6 +116,8 @@ class Search:
         found = causes.troubles(pod, await self._events(pod), now)
         words, container = min(found, key=lambda one: causes.rank(one[0]))
         about = causes.about(pod, container)
+        if causes.LOST in words and (nodes := await self._read("nodes", "", about["node"])):
+            await self.look(nodes[0])
         if re.match("(Error|Completed): .*exit code", words):
             path = f"/api/v1/namespaces/{place}/pods/{about['pod']}/log"
             query = {"container": container, "tailLines": "9", "previous": str(bool(about["previous"])).lower()}

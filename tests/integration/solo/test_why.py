@@ -166,6 +166,19 @@ def test_unusual_services_that_work(
     assert why(cluster, capsys, "svc/web").startswith("No trouble found")
 
 
+def test_pods_on_a_lost_node(cluster: Cluster, capsys: pytest.CaptureFixture[str]) -> None:
+    cluster.apply(PODS)
+    cluster.wait("deployment/web", "Available")
+    assert run(["create", "rolebinding", "v", "--clusterrole=view", "--user=eve"]) == 0
+    capsys.readouterr()
+    assert run(["get", "pods", "-o=jsonpath={.items[0].spec.nodeName}"]) == 0
+    cluster.silence(capsys.readouterr().out.strip())
+    cluster.advance(seconds=70)
+    assert why(cluster, capsys, "deploy/web").startswith("The node does not report; ")
+    said = "The pod is not ready, and no event says that anything is wrong (its node may be lost)\n"
+    assert why(cluster, capsys, "deploy/web", "--as=eve") == said, "she may not read nodes"
+
+
 def test_a_rollout_that_cannot_begin_while_the_old_pods_are_well(
     cluster: Cluster, capsys: pytest.CaptureFixture[str]
 ) -> None:

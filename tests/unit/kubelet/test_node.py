@@ -249,6 +249,27 @@ async def test_a_new_kubelet_keeps_the_labels_that_people_have_changed(tmp_path:
     task.cancel()
 
 
+@pytest.mark.parametrize(
+    "stored",
+    [
+        {"type": "KernelDeadlock", "status": "False"},
+        {"type": "NetworkUnavailable", "status": "False", "reason": "RouteCreated"},
+        {"type": "DiskPressure", "status": "False"},
+        {"type": "DiskPressure", "status": "Unknown", "reason": "NodeStatusUnknown"},
+    ],
+)
+async def test_a_new_kubelet_does_not_tell_what_others_have_written(tmp_path: Path, stored: dict[str, str]) -> None:
+    bench = Bench(tmp_path)
+    node = {"kind": "Node", "metadata": {"name": "node-1"}, "spec": {}, "status": {"conditions": [stored]}}
+    bench.api.put("/api/v1/nodes/node-1", node)
+    task = spawn(bench.keeper.run(), "keeper")
+    await bench.settle(2.0)
+    assert bench.api.condition_of_node("Ready") == "True"
+    own = ["NodeHasNoDiskPressure", "NodeHasSufficientMemory", "NodeHasSufficientPID", "NodeReady", "Starting"]
+    assert sorted(bench.events.reasons) == own
+    task.cancel()
+
+
 async def test_static_pods_start_without_an_apiserver(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     bench = Bench(tmp_path)
     monkeypatch.setattr(bench.api, "create", AsyncMock(side_effect=httpx.ConnectError("refused")))

@@ -260,3 +260,7 @@ def test_what_cannot_be_changed_has_to_be_made_anew() -> None:
     assert causes.sentence(image, job).endswith("correct the name in job/sum (delete it, and create it anew)")
     assert causes.sentence(program, bare).endswith("correct the command in pod/db (delete it, and create it anew)")
     assert causes.sentence(image, bare).endswith("skiffctl set image pod/db db=IMAGE")
+
+
+def test_a_container_may_wait_without_a_reason() -> None:
+    assert ("Waiting: later", "web") in causes.troubles(pod({"state": {"waiting": {"message": "later"}}}), (), NOW)

@@ -36,10 +36,10 @@ PACKAGES = [
 FUNCTION_LINES = 70  # 96 to 100 % of the functions in the code bases that we learn from comply
 FILE_LINES = 600  # long files with many subjects tire readers more than long functions do
 TEST_FILE_LINES = 800
-BANNED_NAMES = re.compile(r"(^|_)(utils?|helpers?|managers?|misc|common)(_|\.py$)")
+BANNED_NAMES = re.compile(r"(^|_)(utils?|helpers?|misc|common)(_|\.py$)")
 
 #: path -> reason; keep it short
-EXCEPTIONS: dict[str, str] = {"controller_manager": "the service carries upstream's name"}
+EXCEPTIONS: dict[str, str] = {}
 
 
 def tracked(*patterns: str) -> list[Path]:

@@ -1,5 +1,5 @@
 """The kinds of the Gateway API: `python -m api_data.gateway_api FOLDER`, where FOLDER is `config/crd/standard` of a
-release's sources. Writes `skiff/cluster/gateway_api.json`.
+release's sources. Writes `skiff/cluster/addons/gateway_api.json`.
 
 Types, limits, defaults, patterns and CEL rules stay as they are. Descriptions and messages are left out, and the lines
 of a rule are joined, since the API wants a message for rules of several lines.
@@ -13,7 +13,7 @@ from typing import Any
 
 import yaml
 
-TARGET = Path(__file__).resolve().parent.parent / "skiff" / "cluster" / "gateway_api.json"
+TARGET = Path(__file__).resolve().parent.parent / "skiff" / "cluster" / "addons" / "gateway_api.json"
 #: What the policy against other releases says.
 REFUSAL = "older or experimental definitions would replace those of skiff; first run: skiff addons disable gateway"
 

@@ -20,7 +20,7 @@ RIGHTS: dict[str, tuple[tuple[str, str, str], ...]] = {
     "node-controller": (("get", "coordination.k8s.io", "leases"),),
     "resourcequota-controller": (("get", "", "resourcequotas"),),
     "load-balancer-controller": (("create", "", "events"), ("patch", "", "services/status nodes/status events")),
-    # These two may also write in one namespace; see `skiff/cluster/objects.yaml`.
+    # These two may also write in one namespace; see `skiff/cluster/addons/objects.yaml`.
     "gateway-controller": (
         (
             "patch",

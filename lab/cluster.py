@@ -17,7 +17,7 @@ import yaml
 from lab import store
 from lab.hosts import Host, Lan, connect, disconnect
 from lab.installations import Installation, numbers
-from skiff.cluster import user_kubeconfig
+from skiff.cluster.config import user_kubeconfig
 
 #: In the certificate of every apiserver, whatever its address or that of a balancer.
 SERVER_NAME = "kubernetes"

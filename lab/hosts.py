@@ -19,9 +19,9 @@ from pathlib import Path
 
 from component_base.processes import birth, children
 from kube_proxy.entry import http_proxy_pid
-from skiff.cluster import launch, status
-from skiff.cluster.settings import Layout
-from skiff.cluster.teardown import shims_of
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.phases.teardown import shims_of
+from skiff.cluster.supervisor import launch, status
 
 SKIFF = Path(sys.executable).with_name("skiff")
 #: Gives a process, and all that it starts, a host name of its own.

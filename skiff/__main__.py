@@ -58,7 +58,7 @@ class Commands(click.Group):
             return super().invoke(ctx)
         except Exception as error:
             from kubeclient.kubeconfig import KubeConfigError  # not needed, and so not loaded, by each command
-            from skiff.cluster.settings import SettingsError
+            from skiff.cluster.config.settings import SettingsError
 
             if not isinstance(error, SettingsError | KubeConfigError):
                 raise

@@ -10,9 +10,11 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.hosts import has_address
 from component_base.pki import LEAF_DAYS
-from skiff.cluster import certificates, host, kept_address, launch, status, worker_certificates
-from skiff.cluster.host import Finding
-from skiff.cluster.settings import OUTSIDE_STORE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import fallback_address, preflight
+from skiff.cluster.host.preflight import Finding
+from skiff.cluster.pki import certificates, worker_certificates
+from skiff.cluster.supervisor import launch, status
 
 #: Part of the disk: with less, the kubelet takes no new pods, and removes images.
 LEAST_FREE = 0.15
@@ -35,12 +37,12 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
     advice = "set the clock (`timedatectl set-ntp true`); if it was wrong when they were made, `skiff certs renew`"
     yield Finding("clock", is_right, said, advice)
     for version, address in zip(wanted.versions, wanted.node_ips, strict=False):
-        is_kept, is_here = kept_address.is_kept(address), has_address(address)
+        is_kept, is_here = fallback_address.is_kept(address), has_address(address)
         said = address if is_here else f"this host no longer has {address}, which the cluster uses"
         if is_kept:
             said = f"no network gives this host {address} any more, so only this host reaches its cluster there"
-        other = host.primary_ip(version, host.INNER_DEVICES)
-        advice = f"`skiff up` changes it to {other}" if other else f"{host.lacks(version)}; give it one"
+        other = preflight.primary_ip(version, preflight.INNER_DEVICES)
+        advice = f"`skiff up` changes it to {other}" if other else f"{preflight.lacks(version)}; give it one"
         yield Finding("address of this node", is_here and not is_kept, said, advice, fatal=not is_here)
     if wanted.role == "worker" and worker_certificates.identity_has_ended(layout, clock):
         yield Finding("identity of this node", False, "its certificate has ended", worker_certificates.ANEW)

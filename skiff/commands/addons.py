@@ -14,9 +14,12 @@ from component_base.clock import SystemClock
 from kubeclient.agreements.routes import GATEWAY_CONTROLLER, INGRESS_CONTROLLER
 from kubeclient.agreements.volumes import CLASSES as STORAGE_CLASSES
 from kubeclient.rest import RestClient
-from skiff.cluster import first_objects, gateway_api, host, launch, settings
-from skiff.cluster.addons import INGRESS_CLASSES
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.addons import bootstrap_objects, gateway_api
+from skiff.cluster.addons.manifests import INGRESS_CLASSES
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.host import preflight
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, stop
 from skiff.commands.token import ask, control_plane
 from skiff.ctl.printing.columns import show
@@ -59,14 +62,14 @@ ADDONS = {
         "Ingresses of class `skiff`",
         INGRESS_CLASSES,
         lambda one: (one.get("spec") or {}).get("controller") == INGRESS_CONTROLLER,
-        first_objects.add_ingress_class,
+        bootstrap_objects.add_ingress_class,
     ),
     "load-balancer": Addon("addresses for Services of type LoadBalancer"),
     "storage": Addon(
         "volumes of class `standard`",
         STORAGE_CLASSES,
         lambda one: one["metadata"]["name"] == "standard",
-        first_objects.add_storage_class,
+        bootstrap_objects.add_storage_class,
     ),
 }
 NAME = click.argument("name", type=click.Choice(list(ADDONS)))
@@ -121,7 +124,7 @@ def disable(name: str, state_dir: Path) -> None:
 def _switch(layout: Layout, wanted: ClusterSettings, disabled: tuple[str, ...]) -> None:
     """Changes this master's settings, and restarts the controller_manager if it runs."""
     if os.geteuid() != 0:
-        stop(f"this needs root; run {host.as_root('addons')} …")
+        stop(f"this needs root; run {preflight.as_root('addons')} …")
     if disabled == wanted.disabled_addons:
         return
     settings.save(layout.settings, msgspec.structs.replace(wanted, disabled_addons=disabled))

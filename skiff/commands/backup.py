@@ -7,9 +7,11 @@ import click
 import msgspec
 
 from component_base.clock import SystemClock
-from skiff.cluster import backup as backups
-from skiff.cluster import host, launch, schedule, settings
-from skiff.cluster.settings import DEFAULT_STATE, ClusterSettings, Layout
+from skiff.cluster.backup import archive as backups
+from skiff.cluster.config import schedule, settings
+from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout
+from skiff.cluster.host import preflight
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.token import control_plane, seconds_of
 
@@ -90,4 +92,4 @@ def restore(file: Path, state_dir: Path, node_ip: str) -> None:
     progress.say(f"node {wanted.node_name} with address {wanted.node_ip} is in {layout.state}")
     progress.say("volumes that are newer than the backup keep their data on workers, in kubelet/node-folders")
     where = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
-    click.echo(f"\nStart the cluster: {host.as_root(f'up{where}')}")
+    click.echo(f"\nStart the cluster: {preflight.as_root(f'up{where}')}")

@@ -9,9 +9,11 @@ import click
 
 from component_base.clock import SystemClock
 from component_base.pki import write_private
-from skiff.cluster import certificates, launch, outside_store, settings, user_kubeconfig, worker_certificates
-from skiff.cluster.certificates import RENEW_DAYS
-from skiff.cluster.settings import Layout
+from skiff.cluster.config import settings, user_kubeconfig
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.pki import certificates, external_etcd, worker_certificates
+from skiff.cluster.pki.certificates import RENEW_DAYS
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, stop
 from skiff.ctl.printing.columns import show
 
@@ -46,7 +48,7 @@ def certs_store(folder: Path, addresses: tuple[str, ...]) -> None:
             ipaddress.ip_address(address)
         except ValueError as error:
             stop(f"ADDRESS: {error}")
-    made = outside_store.make(folder, addresses, SystemClock())
+    made = external_etcd.make(folder, addresses, SystemClock())
     for written in made:
         click.echo(written)
     if not made:

@@ -8,7 +8,7 @@ from typing import NoReturn
 import click
 
 from component_base.clock import Clock
-from skiff.cluster.settings import DEFAULT_STATE
+from skiff.cluster.config.settings import DEFAULT_STATE
 
 
 class Progress:
@@ -35,12 +35,12 @@ def _may_be_used(context: click.Context, _option: click.Parameter, folder: Path)
     # Without the right to look into a folder, `exists` of a path below it is False.
     nearest = next((each for each in (folder.absolute(), *folder.absolute().parents) if os.path.exists(each)), folder)
     if not os.access(nearest, os.R_OK | os.W_OK | os.X_OK):
-        from skiff.cluster import host  # rarely needed
+        from skiff.cluster.host import preflight
 
         if nearest == folder.absolute() or not os.access(nearest, os.X_OK):
-            stop(f"the cluster in {folder} belongs to root; run {host.as_root()}")
+            stop(f"the cluster in {folder} belongs to root; run {preflight.as_root()}")
         if context.command.name == "restore":
-            stop(f"making {folder} needs root; run {host.as_root()}")
+            stop(f"making {folder} needs root; run {preflight.as_root()}")
         stop(f"there is no cluster in {folder}; `skiff up` makes one")
     return folder
 

@@ -13,8 +13,12 @@ from component_base.clock import Clock, SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import end_docker_containers
 from kubeclient.kubeconfig import KubeConfigError
-from skiff.cluster import boot, host, host_files, launch, masters, settings, store_members, teardown, user_kubeconfig
-from skiff.cluster.settings import Layout
+from skiff.cluster.config import settings, user_kubeconfig
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.host import directories, preflight, systemd
+from skiff.cluster.membership import control_plane_join, etcd_members
+from skiff.cluster.phases import teardown
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 
 #: How long containers may take to end: the default of pods.
@@ -46,26 +50,26 @@ def delete(state_dir: Path, yes: bool) -> None:
 
 
 def remove(layout: Layout, yes: bool) -> None:
-    if not _is_there(layout) and not host_files.are_left(layout):
+    if not _is_there(layout) and not directories.are_left(layout):
         click.echo(f"There is no cluster in {layout.state}.")
         return
     if not yes:
         _ask(layout)
     wanted, clock = _readable_settings(layout), SystemClock()
     progress = Progress(clock)
-    said = asyncio.run(masters.leave(wanted, layout)) if wanted else ""
+    said = asyncio.run(control_plane_join.leave(wanted, layout)) if wanted else ""
     if said:
         progress.say(said)
     _end(layout, clock, progress, grace_seconds=0)
     if wanted and said:
-        asyncio.run(masters.forget_node(wanted, layout))
+        asyncio.run(control_plane_join.forget_node(wanted, layout))
     with contextlib.suppress(settings.SettingsError, OSError):
-        boot.uninstall(layout)
+        systemd.uninstall(layout)
     with contextlib.suppress(KubeConfigError):  # the file is removed next, whatever it contains
         for path, existing in user_kubeconfig.with_context(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
             user_kubeconfig.write(path, user_kubeconfig.remove_context(existing, user_kubeconfig.CONTEXT))
     teardown.remove_network()
-    if left := host_files.remove(layout):
+    if left := directories.remove(layout):
         stop(f"could not remove {', '.join(map(str, left))}: something is still mounted there")
     progress.say("state, network and context are removed")
     if layout.state.exists() and any(layout.state.iterdir()):
@@ -80,7 +84,7 @@ def _readable_settings(layout: Layout) -> settings.ClusterSettings | None:
 
 
 def _is_there(layout: Layout) -> bool:
-    host.need_root("stopping a cluster needs root")
+    preflight.need_root("stopping a cluster needs root")
     return layout.settings.exists() or launch.supervisor_pid(layout) != 0
 
 
@@ -110,8 +114,8 @@ def belongings(layout: Layout) -> list[str]:
         lines.append(f"the data of pods: {count}{_size(volumes[0].parent)} in {volumes[0].parent}")
     if wanted is None or wanted.pods:
         lines.append("the containers, images and logs of this node")
-    if boot.is_installed(layout):
-        lines.append(f"the start at boot ({boot.UNIT})")
+    if systemd.is_installed(layout):
+        lines.append(f"the start at boot ({systemd.UNIT})")
     return lines
 
 
@@ -122,7 +126,7 @@ def _cluster(wanted: settings.ClusterSettings | None, layout: Layout) -> str:
         return f"node {wanted.node_name}; {wanted.server} lists it until `kubectl delete node {wanted.node_name}`"
     if wanted.etcd_servers:
         return f"master {wanted.node_name} with its keys; the store at {', '.join(wanted.etcd_servers)} stays"
-    others = {urlsplit(url).hostname for url in store_members.known_urls(wanted, layout)} - {wanted.node_ip}
+    others = {urlsplit(url).hostname for url in etcd_members.known_urls(wanted, layout)} - {wanted.node_ip}
     if others:
         return f"master {wanted.node_name}; the cluster goes on, on {', '.join(sorted(map(str, others)))}"
     return f"the cluster: all its objects and keys{_size(layout.etcd)} in {layout.state}"
@@ -139,8 +143,8 @@ def _size(folder: Path) -> str:
 
 
 def _end(layout: Layout, clock: Clock, progress: Progress, grace_seconds: float) -> None:
-    if boot.is_in_charge(layout):
-        boot.stop()
+    if systemd.is_in_charge(layout):
+        systemd.stop()
     if not asyncio.run(launch.stop_supervisor(layout, clock)):
         stop(f"the supervisor did not end; see {layout.log_of('supervisor')}")
     teardown.end_services(layout)

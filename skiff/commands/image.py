@@ -19,8 +19,8 @@ from cri_shim.images.dockerfile_build import Builder, BuildError
 from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_store import Images, open_images
 from cri_shim.images.registry_types import RegistryError
-from skiff.cluster import settings
-from skiff.cluster.settings import Layout
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import Layout
 from skiff.commands.conventions import STATE_DIR, stop
 from skiff.ctl.printing.columns import show
 

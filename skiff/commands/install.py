@@ -4,8 +4,9 @@ from pathlib import Path
 
 import click
 
-from skiff.cluster import boot, host, launch
-from skiff.cluster.settings import Layout
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.host import preflight, systemd
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, stop
 
 
@@ -17,17 +18,17 @@ def install(state_dir: Path) -> None:
     From then on systemd also watches the cluster, and `systemctl start` and `stop` are `skiff up` and `skiff down`.
     """
     layout = Layout.of(state_dir)
-    host.need_root("units of systemd belong to root")
+    preflight.need_root("units of systemd belong to root")
     if not layout.settings.exists():
         stop(f"there is no cluster in {layout.state} to start; run `skiff up` or `skiff join` first")
     try:
-        boot.install(layout)
-        if boot.systemd_runs() and launch.supervisor_pid(layout):
-            boot.start(wait=True)  # It takes over what runs; nothing is interrupted.
+        systemd.install(layout)
+        if systemd.systemd_runs() and launch.supervisor_pid(layout):
+            systemd.start(wait=True)  # It takes over what runs; nothing is interrupted.
     except OSError as error:
         stop(f"{error.filename} cannot be written: {error.strerror}")
-    click.echo(f"{boot.FOLDER / boot.UNIT} starts this host's part of the cluster at boot.")
-    if not boot.systemd_runs():
+    click.echo(f"{systemd.FOLDER / systemd.UNIT} starts this host's part of the cluster at boot.")
+    if not systemd.systemd_runs():
         click.echo("Systemd does not run now, so this is for the next boot with it.")
 
 
@@ -35,6 +36,8 @@ def install(state_dir: Path) -> None:
 @STATE_DIR
 def uninstall(state_dir: Path) -> None:
     """Remove skiff.service. The cluster and its data stay, and what runs goes on."""
-    host.need_root("units of systemd belong to root")
-    removed = boot.uninstall(Layout.of(state_dir))
-    click.echo(f"{boot.UNIT} is removed." if removed else "This cluster does not start at boot; nothing was changed.")
+    preflight.need_root("units of systemd belong to root")
+    removed = systemd.uninstall(Layout.of(state_dir))
+    click.echo(
+        f"{systemd.UNIT} is removed." if removed else "This cluster does not start at boot; nothing was changed."
+    )

@@ -13,11 +13,15 @@ from component_base.clock import Clock, SystemClock
 from component_base.pki import spki_hash, write_private
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster import certificates, host, host_files, joining, launch, masters, plan, settings, worker_certificates
-from skiff.cluster.joining import Invitation, discover, invitation, server_url
-from skiff.cluster.settings import PURGE, ClusterSettings, Layout, SettingsError
-from skiff.cluster.shared_keys import check_key
-from skiff.cluster.starting import bring_up
+from skiff.cluster.config import plan, settings
+from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import directories, preflight
+from skiff.cluster.membership import control_plane_join, token_discovery
+from skiff.cluster.membership.token_discovery import Invitation, discover, invitation, server_url
+from skiff.cluster.phases.startup import bring_up
+from skiff.cluster.pki import certificates, worker_certificates
+from skiff.cluster.pki.shared_keys import check_key
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP, PODS, REGISTRY_MIRROR, check_extra_flags, extra_flags
 
@@ -93,28 +97,32 @@ def join(
 
 async def joined(layout: Layout, wish: JoinOptions, clock: Clock, progress: Progress) -> ClusterSettings:
     """Settings of a host whose identities are on disk, asked for now or earlier. Raises SettingsError."""
-    host.need_root("joining a cluster needs root, for containers and network")
-    host.need_tools(wish.pods)
+    preflight.need_root("joining a cluster needs root, for containers and network")
+    preflight.need_tools(wish.pods)
     existing = settings.load(layout.settings)
     if existing is not None:
         again = _again(existing, layout, wish)
         if again.role == "worker" and wish.invited[1] and worker_certificates.identity_has_ended(layout, clock):
             again = await _new_identity(again, layout, invitation(*wish.invited), clock, progress)
-            if launch.restart_readers(layout, joining.FILES):  # the host has slept, and they go on with the old ones
+            if launch.restart_readers(
+                layout, token_discovery.FILES
+            ):  # the host has slept, and they go on with the old ones
                 end = clock.monotonic() + worker_certificates.APPROVAL_SECONDS
                 while worker_certificates.identity_has_ended(layout, clock) and clock.monotonic() < end:
                     await clock.sleep(worker_certificates.SERVING_PAUSE_SECONDS)
             return again
         server = server_url(wish.invited[0]) if wish.invited[0] else again.server
         if again.role == "worker" and server != again.server:
-            again = await joining.follow(again, layout, server, clock)
-            launch.restart_readers(layout, joining.FILES)
+            again = await token_discovery.follow(again, layout, server, clock)
+            launch.restart_readers(layout, token_discovery.FILES)
             progress.say(f"the control plane is at {server} now")
         return again
     invited = invitation(*wish.invited)
     named = (wish.node_name or os.uname().nodename.lower(), wish.node_ip or "")
     if wish.certificate_key:
-        return await masters.join(layout, invited, wish.certificate_key, named, wish.pods, clock, progress.say)
+        return await control_plane_join.join(
+            layout, invited, wish.certificate_key, named, wish.pods, clock, progress.say
+        )
     return await _first_time(layout, invited, named, clock, progress)
 
 
@@ -167,12 +175,12 @@ async def _first_time(
     ca = await discover(invited, clock)
     progress.say("the cluster's authority has the hash that was given, and the token signed for it")
     async with RestClient(KubeConfig(invited.server, ca, token=invited.token), "skiff", clock) as client:
-        wanted = await asyncio.to_thread(host.located, await joining.learn(client, invited, name), node_ip)
+        wanted = await asyncio.to_thread(preflight.located, await token_discovery.learn(client, invited, name), node_ip)
         if problem := launch.taken_ports(wanted):
             raise SettingsError(problem)
         kubelet_ca = await worker_certificates.kubelet_authority(client, invited.server)
         agents = await worker_certificates.obtain_agents(client, name, invited.server, ca, clock)
-    host_files.prepare(wanted, layout)
+    directories.prepare(wanted, layout)
     bootstrap = certificates.kubeconfig(invited.server, ca, token=invited.token)
     worker_certificates.write(layout, ca, kubelet_ca, agents, bootstrap)
     # Written last: a join that was interrupted before is simply repeated.

@@ -5,7 +5,7 @@ from pathlib import Path
 import click
 import yaml
 
-from skiff.cluster import user_kubeconfig
+from skiff.cluster.config import user_kubeconfig
 from skiff.commands.conventions import ENTRANCE, STATE_DIR
 from skiff.commands.token import control_plane
 

@@ -10,8 +10,13 @@ import click
 
 from component_base.clock import SystemClock
 from kinds.parts import ages
-from skiff.cluster import boot, certificates, health, host, launch, leaders, schedule, settings, status
-from skiff.cluster.settings import Layout
+from skiff.cluster import health
+from skiff.cluster.config import schedule, settings
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.host import preflight, systemd
+from skiff.cluster.membership import leaders
+from skiff.cluster.pki import certificates
+from skiff.cluster.supervisor import launch, status
 from skiff.commands.conventions import STATE_DIR, stop
 from skiff.ctl.printing.columns import show
 
@@ -80,8 +85,8 @@ def doctor(state_dir: Path) -> None:
     try:
         wanted = settings.load(layout.settings)
     except PermissionError:  # Root's umask decides whether others may read the settings.
-        stop(f"the cluster in {state_dir} belongs to root; run {host.as_root()}")
-    found = host.inspect_host(wanted is None or wanted.pods)
+        stop(f"the cluster in {state_dir} belongs to root; run {preflight.as_root()}")
+    found = preflight.inspect_host(wanted is None or wanted.pods)
     if wanted is not None and os.access(layout.pki, os.R_OK):
         found += health.inspect_cluster(wanted, layout, SystemClock())
     for finding in found:
@@ -100,8 +105,8 @@ def doctor(state_dir: Path) -> None:
 def logs(service: str, state_dir: Path, follow: bool, lines: int) -> None:
     """Print the end of the log of a SERVICE: one that `skiff status` lists, or `supervisor`, which starts them."""
     layout = Layout.of(state_dir)
-    if service == "supervisor" and boot.is_in_charge(layout):
-        command = ["journalctl", f"--unit={boot.UNIT}", f"--lines={lines}", "--no-pager"]
+    if service == "supervisor" and systemd.is_in_charge(layout):
+        command = ["journalctl", f"--unit={systemd.UNIT}", f"--lines={lines}", "--no-pager"]
         raise SystemExit(subprocess.run([*command, *(["--follow"] if follow else [])], check=False).returncode)
     path = layout.log_of(service)
     if "/" in service or not path.exists():

@@ -9,9 +9,9 @@ from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
-from skiff.cluster import quorum, store_members, versions
-from skiff.cluster.joining import is_ready
-from skiff.cluster.settings import PURGE
+from skiff.cluster.config.settings import PURGE
+from skiff.cluster.membership import etcd_members, quorum, versions
+from skiff.cluster.membership.token_discovery import is_ready
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.down import YES
 from skiff.commands.token import ask, control_plane
@@ -52,10 +52,10 @@ def node_remove(state_dir: Path, name: str) -> None:
     found = False
     if not wanted.etcd_servers:
         try:
-            found = asyncio.run(store_members.forget(wanted, layout, name))
+            found = asyncio.run(etcd_members.forget(wanted, layout, name))
         except RpcError as error:
             stop(f"the store does not remove the member {name}: {error.message}")
-        except store_members.StillThereError:
+        except etcd_members.StillThereError:
             stop(f"{name} is a master that answers; {PURGE} makes it leave from there")
         if found:
             click.echo(f"the store goes on without its member {name}")

@@ -19,9 +19,12 @@ from kinds.parts import ages
 from kubeclient.agreements.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster import addons, bootstrap_tokens, settings, shared_keys, store_members
-from skiff.cluster.bootstrap_tokens import SECRETS
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.addons import manifests
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.membership import etcd_members
+from skiff.cluster.pki import bootstrap_tokens, shared_keys
+from skiff.cluster.pki.bootstrap_tokens import SECRETS
 from skiff.commands.conventions import STATE_DIR, stop
 from skiff.ctl.printing.columns import show
 
@@ -37,7 +40,7 @@ def token() -> None:
 @STATE_DIR
 @click.option("--ttl", default=None, help="Its life; 0 for no end. 24h by default, 2h with --control-plane.")
 @click.option("--usages", default=",".join(bootstrap_tokens.USAGES), show_default=True, help="What it is good for.")
-@click.option("--groups", default=addons.BOOTSTRAPPERS, show_default=True, help="Groups of its holder.")
+@click.option("--groups", default=manifests.BOOTSTRAPPERS, show_default=True, help="Groups of its holder.")
 @click.option("--description", default="", help="A note for people.")
 @click.option("--control-plane", "for_master", is_flag=True, help="For a further master: it may fetch the shared keys.")
 def token_create(
@@ -63,7 +66,7 @@ def token_create(
             files=shared_keys.read_files(layout),
             apiserver_port=wanted.ports.apiserver,
             etcd_servers=wanted.etcd_servers,
-            members=() if wanted.etcd_servers else (store_members.client_url(wanted), *wanted.store_members),
+            members=() if wanted.etcd_servers else (etcd_members.client_url(wanted), *wanted.store_members),
         )
         key = shared_keys.draw_key()
         sealed = shared_keys.seal(keys, key, identifier)

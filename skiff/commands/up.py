@@ -16,11 +16,15 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import check_docker
 from cri_shim.images.built_in import TOOLBOX_IMAGE
-from skiff.cluster import encryption, host, launch, outside_store, plan, settings, starting, user_kubeconfig
-from skiff.cluster.backup import check_finished
-from skiff.cluster.bootstrap_tokens import parse_ttl
-from skiff.cluster.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
-from skiff.cluster.user_kubeconfig import CONTEXT
+from skiff.cluster.backup.archive import check_finished
+from skiff.cluster.config import plan, settings, user_kubeconfig
+from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.config.user_kubeconfig import CONTEXT
+from skiff.cluster.host import preflight
+from skiff.cluster.phases import startup
+from skiff.cluster.pki import encryption, external_etcd
+from skiff.cluster.pki.bootstrap_tokens import parse_ttl
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 
 #: Seconds for --history.
@@ -147,18 +151,18 @@ def up(
         if flags["container_runtime"] == "docker" and (socket := docker_socket(os.environ.get("DOCKER_HOST", ""))):
             given["docker_socket"] = socket
         if foreground:
-            asyncio.run(starting.await_address(layout, clock))
+            asyncio.run(startup.await_address(layout, clock))
         wanted = decide(layout, given, apiserver_port)
         if wanted.container_runtime == "docker":
             asyncio.run(check_docker(wanted.docker_socket))
         if etcd_certificates is not None:
-            outside_store.keep(layout, etcd_certificates)
+            external_etcd.keep(layout, etcd_certificates)
         encryption.take_over(layout, wanted)
         if foreground:
-            asyncio.run(starting.prepare(wanted, layout, clock, progress.say))
-            starting.check_ports(wanted, layout)
+            asyncio.run(startup.prepare(wanted, layout, clock, progress.say))
+            startup.check_ports(wanted, layout)
             launch.become_supervisor(layout, clock)
-        asyncio.run(starting.bring_up(wanted, layout, clock, progress.say, wait))
+        asyncio.run(startup.bring_up(wanted, layout, clock, progress.say, wait))
         if wanted.role == "worker":
             click.echo(f"\nThis host is node {wanted.node_name} of {wanted.server}.")
             return
@@ -186,10 +190,10 @@ def docker_socket(address: str) -> str | None:
 
 def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None) -> ClusterSettings:
     """The settings to use. Raises SettingsError before anything is changed."""
-    host.need_root("starting a cluster needs root, for containers and network")
+    preflight.need_root("starting a cluster needs root, for containers and network")
     check_finished(layout)
     existing = settings.load(layout.settings)
-    host.need_tools(bool(given.get("pods", existing is None or existing.pods)))
+    preflight.need_tools(bool(given.get("pods", existing is None or existing.pods)))
     ports = existing.ports if existing else settings.Ports()
     addresses, changed = str(given.pop("node_ip", "")), {*given}
     if apiserver_port is not None:
@@ -199,7 +203,7 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
     alone = {"classic_tokens": bool(given.get("pods", True))}
     fields = {"node_name": os.uname().nodename.lower(), "ports": ports, **alone, **given}
     wanted = ClusterSettings(**fields)  # type: ignore[arg-type]
-    merged = host.located(settings.merge(existing, wanted, frozenset(changed)), addresses)
+    merged = preflight.located(settings.merge(existing, wanted, frozenset(changed)), addresses)
     if "extra_config" in given or launch.stale(layout):
         check_extra_flags(merged.extra_config, plan.processes(merged, layout), launch.supervisor_pid(layout) != 0)
     if merged.role == "worker":
@@ -251,7 +255,7 @@ def kept_history(text: str) -> float:
 def say_what_next(with_context: bool, layout: Layout) -> None:
     prefix = "" if with_context else f"KUBECONFIG={layout.admin_kubeconfig} "
     where = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
-    status = f"{host.program()} status{where}"
+    status = f"{preflight.program()} status{where}"
     client = "kubectl"
     if shutil.which(client) is None:
         client = str(Path(sys.executable).with_name("skiffctl"))

@@ -7,9 +7,13 @@ from pathlib import Path
 import click
 
 from component_base.clock import Clock, SystemClock
-from skiff.cluster import boot, completion, host, launch, plan, settings, starting, versions
-from skiff.cluster.settings import ClusterSettings, Layout
-from skiff.cluster.upgrade import RefusedError, Upgrade
+from skiff.cluster.config import plan, settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.host import preflight, systemd
+from skiff.cluster.membership import versions
+from skiff.cluster.phases import post_start, startup
+from skiff.cluster.phases.upgrade import RefusedError, Upgrade
+from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 
 
@@ -21,14 +25,14 @@ def upgrade(state_dir: Path) -> None:
     Install the new version beside the old one and run its `skiff upgrade`, on each master, then on each worker. If a
     service does not get ready, the earlier version runs again. Pods go on meanwhile.
     """
-    host.need_root("services belong to root")
+    preflight.need_root("services belong to root")
     clock, layout = SystemClock(), Layout.of(state_dir)
     progress = Progress(clock)
     try:
         wanted = settings.of(layout)
         if not launch.supervisor_pid(layout):
             stop("nothing runs here, so there is nothing to change: `skiff up` starts this version")
-        host.need_tools(wanted.pods)  # a new version may use programs that the earlier one did not
+        preflight.need_tools(wanted.pods)  # a new version may use programs that the earlier one did not
         asyncio.run(change(wanted, layout, clock, progress))
     except RefusedError as error:
         # The earlier version restores its objects and files, which this version may have changed.
@@ -46,16 +50,16 @@ async def change(wanted: ClusterSettings, layout: Layout, clock: Clock, progress
         await versions.check_masters(wanted, layout)
     planned = plan.processes(wanted, layout)
     changing = Upgrade(planned, layout, clock, progress.say)
-    await starting.prepare(wanted, layout, clock, progress.say)
+    await startup.prepare(wanted, layout, clock, progress.say)
 
     async def after(name: str) -> None:
         if name == "apiserver":  # the services that follow may need rights that they did not need before
             ready = asyncio.Event()
             ready.set()
-            await completion.write_first_objects(wanted, layout, ready, progress.say)
+            await post_start.write_first_objects(wanted, layout, ready, progress.say)
 
     await changing.run(after)
-    if boot.is_installed(layout):
-        boot.install(layout)
+    if systemd.is_installed(layout):
+        systemd.install(layout)
     if wanted.role == "control-plane":
-        await completion.note_version(wanted, layout)
+        await post_start.note_version(wanted, layout)

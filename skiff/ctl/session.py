@@ -13,7 +13,7 @@ from component_base.clock import SystemClock
 from component_base.durations import parse_duration
 from component_base.http_proxies import from_environment
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
-from skiff.cluster import user_kubeconfig
+from skiff.cluster.config import user_kubeconfig
 from skiff.ctl.failures import Failures
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from skiff.cluster.settings import Ports
+from skiff.cluster.config.settings import Ports
 from tests.e2e.cluster import NODE_IP, Cluster, Kubectl
 
 RECIPE = """

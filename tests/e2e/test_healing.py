@@ -12,8 +12,9 @@ from typing import Any
 import pytest
 import yaml
 
-from skiff.cluster import boot, teardown
-from skiff.cluster.settings import Layout
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.host import systemd
+from skiff.cluster.phases import teardown
 from tests.e2e.cluster import Cluster, Kubectl, eventually, is_ready
 
 SERVICES = (
@@ -137,7 +138,7 @@ def test_one_start_brings_everything_back_after_a_loss_of_power(
     teardown.unmount_below(cluster.folder)
     shutil.rmtree(cluster.folder / "run")
     cluster.make_network()
-    start = re.search("^ExecStart=(.*)", boot.text(Layout.of(cluster.folder)), re.MULTILINE)
+    start = re.search("^ExecStart=(.*)", systemd.text(Layout.of(cluster.folder)), re.MULTILINE)
     assert start is not None
     with (cluster.folder / "log" / "supervisor.log").open("a") as log:
         cluster.popen(*start[1].split(), stdout=log, stderr=log)

@@ -12,7 +12,7 @@ import httpx
 
 from apimachinery import Obj
 from kubeclient.agreements import routes
-from skiff.cluster import addons
+from skiff.cluster.addons import manifests
 from tests.odd.places import Place
 
 NAMESPACE = "canary"
@@ -31,9 +31,9 @@ class Late(Exception):
 
 def settle_in(place: Place) -> None:
     """The namespace, and what `skiff up` does for Ingresses."""
-    for path, obj in [("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}), *addons.part("ingress")]:
+    for path, obj in [("/api/v1/namespaces", {"metadata": {"name": NAMESPACE}}), *manifests.part("ingress")]:
         place.admin.need("POST", path, obj)
-    place.admin.need("POST", addons.INGRESS_CLASSES, addons.ingress_class([]))
+    place.admin.need("POST", manifests.INGRESS_CLASSES, manifests.ingress_class([]))
     wait("account", lambda: place.admin("GET", f"{_ROOT}/serviceaccounts/default")[0] == 200, PATIENCE)
 
 
@@ -81,7 +81,7 @@ def _objects() -> list[tuple[str, Obj]]:
         ),
         (
             f"/apis/networking.k8s.io/v1/namespaces/{NAMESPACE}/ingresses",
-            {"metadata": meta, "spec": {"ingressClassName": addons.INGRESS_CLASS, "rules": [rule]}},
+            {"metadata": meta, "spec": {"ingressClassName": manifests.INGRESS_CLASS, "rules": [rule]}},
         ),
     ]
 

@@ -16,7 +16,7 @@ import msgspec
 import pytest
 
 from skiff.__main__ import root
-from skiff.cluster.settings import ClusterSettings
+from skiff.cluster.config.settings import ClusterSettings
 from skiff.ctl.__main__ import root as ctl
 from tests.tidy.test_tidy import ROOT
 

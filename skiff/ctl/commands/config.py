@@ -9,7 +9,7 @@ from typing import Any
 
 import click
 
-from skiff.cluster import user_kubeconfig
+from skiff.cluster.config import user_kubeconfig
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command
 from skiff.ctl.printing.columns import show

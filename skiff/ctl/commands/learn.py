@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 import click
 
 from component_base.pki import write_file
-from skiff.cluster.user_kubeconfig import CONTEXT
+from skiff.cluster.config.user_kubeconfig import CONTEXT
 from skiff.ctl.commands.config import changed
 from skiff.ctl.failures import Failure, Said
 from skiff.ctl.options import command, group

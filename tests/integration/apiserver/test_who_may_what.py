@@ -21,7 +21,7 @@ from apimachinery import Obj
 from apiserver.authz.roles.namespaces import CONTROLLER_ROLES
 from controller_manager import entry
 from kinds import resources
-from skiff.cluster import addons
+from skiff.cluster.addons import manifests
 from tests.integration.apiserver.test_finer_rights import APPLY, MERGE, RULES, VALIDATING, grant
 from tests.integration.cluster_parts import caught_up
 
@@ -36,11 +36,11 @@ PEOPLE: dict[str, tuple[str, tuple[str, ...]]] = {
     "few": ("few", ()),  # may change pods and others in all namespaces, but only create admission policies
     "node": ("system:node:n1", NODES),
     "other-node": ("system:node:n2", NODES),
-    "join-token": ("system:bootstrap:abcdef", ("system:bootstrappers", addons.BOOTSTRAPPERS)),
-    "node-agent": (f"{addons.NODE_AGENT_PREFIX}n1", (addons.NODE_AGENTS,)),  # a node's proxy and DNS server
+    "join-token": ("system:bootstrap:abcdef", ("system:bootstrappers", manifests.BOOTSTRAPPERS)),
+    "node-agent": (f"{manifests.NODE_AGENT_PREFIX}n1", (manifests.NODE_AGENTS,)),  # a node's proxy and DNS server
     "scheduler": ("system:kube-scheduler", ()),
     "manager": ("system:kube-controller-manager", ()),
-    "kubelet-client": (addons.KUBELET_CLIENT, ()),  # the apiserver uses this identity for kubelets
+    "kubelet-client": (manifests.KUBELET_CLIENT, ()),  # the apiserver uses this identity for kubelets
 }
 FEW = (
     ("patch update", "", "pods services"),
@@ -241,7 +241,7 @@ def cluster(server: Any) -> Any:
     """With the roles that `skiff up` adds, a namespace, two nodes and a pod on the first."""
     with server.http() as api:
         present = api.get(entry.ROLES).json()["items"]
-        for path, body in (*addons.part("nodes"), *entry.additions(present, {})):
+        for path, body in (*manifests.part("nodes"), *entry.additions(present, {})):
             assert api.post(path, json=body).status_code == 201, body
         core, web = "/api/v1", "/api/v1/namespaces/web"
         made: list[tuple[str, Obj]] = [

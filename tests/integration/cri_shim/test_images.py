@@ -40,7 +40,7 @@ from cri_shim.images.image_build import (
 )
 from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_store import open_images
-from skiff.cluster.teardown import unmount_below
+from skiff.cluster.phases.teardown import unmount_below
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.images import shared_pb2 as shared
 from tests.integration.cri_shim.node import Node

@@ -21,8 +21,10 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.etcd3 import EtcdClient, RangeResult
 from skiff.__main__ import root
-from skiff.cluster import certificates, plan, settings, store_members
-from skiff.cluster.settings import ENCRYPTION, ClusterSettings, Layout, Ports
+from skiff.cluster.config import plan, settings
+from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, Ports
+from skiff.cluster.membership import etcd_members
+from skiff.cluster.pki import certificates
 from tests.integration.cluster_parts import ApiServer, start_apiserver
 from tests.integration.ports import free_ports
 
@@ -56,7 +58,7 @@ def ask(layout: Layout, question: Callable[[EtcdClient], Awaitable[T]]) -> T:
     assert wanted is not None
 
     async def run() -> T:
-        client = store_members.client(layout, (store_members.client_url(wanted),))
+        client = etcd_members.client(layout, (etcd_members.client_url(wanted),))
         try:
             async with asyncio.timeout(START_SECONDS):
                 await ready(client)
@@ -153,7 +155,7 @@ def test_a_cluster_comes_back_in_another_folder_at_another_address(tmp_path: Pat
     settings.save(second.settings, msgspec.structs.replace(restored, node_ip="127.0.0.3"))
     with running(second):
         found = ask(second, read)
-        asyncio.run(store_members.tell_address(msgspec.structs.replace(restored, node_ip="127.0.0.3"), second))
+        asyncio.run(etcd_members.tell_address(msgspec.structs.replace(restored, node_ip="127.0.0.3"), second))
         assert [one.peer_urls for one in ask(second, EtcdClient.members)] == [(f"https://127.0.0.3:{peer_port}",)]
         with serving(second, client_port) as server, server.http() as api:
             assert api.get("/api/v1/namespaces/default/secrets/password").json()["data"] == SECRET["data"]

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from lab.hosts import Host, Lan, connect, disconnect
-from skiff.cluster import versions
+from skiff.cluster.membership import versions
 from tests.integration.masters.clients import cluster_settings, eventually, stored, written_meanwhile
 
 NAMES = ("m1", "m2", "m3")

@@ -10,7 +10,7 @@ from controller_manager.gateway.addresses import name_of
 from kubeclient.agreements.routes import HTTP_PORT, NAMESPACE, BackendShare, RouteBackend, RouteRule, Site, unpack
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster import addons, gateway_api
+from skiff.cluster.addons import gateway_api, manifests
 from skiff.commands.addons import ADDONS
 from skiff.ctl.__main__ import run
 from skiff.testing import Cluster, ClusterError
@@ -56,7 +56,7 @@ async def test_a_route_is_published_for_the_proxies_and_withdrawn(
     monkeypatch.setenv("KUBECONFIG", str(cluster.kubeconfig))
     async with RestClient(KubeConfig.load(cluster.kubeconfig), "test") as client:
         await gateway_api.add(client)
-    for _, body in addons.part("ingress"):
+    for _, body in manifests.part("ingress"):
         cluster.create(body)
     cluster.create(
         {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": {"ports": [{"port": 80}]}}

@@ -8,7 +8,7 @@ import pytest
 
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster import gateway_api
+from skiff.cluster.addons import gateway_api
 from skiff.ctl.__main__ import run
 from skiff.testing import Cluster
 

@@ -21,7 +21,7 @@ from apiserver.ports import User
 from apiserver.request.exchange import Exchange
 from apiserver.request.head import RequestTarget, parse
 from kinds.flowcontrol.priorities import built_in
-from skiff.cluster import addons
+from skiff.cluster.addons import manifests
 from tests.manual_clock import ManualClock
 from tests.unit.apiserver.memory_objects import MemoryObjects
 
@@ -401,8 +401,8 @@ async def test_the_turn_of_a_client_that_has_left_goes_to_the_next() -> None:
 def test_the_lists_of_all_proxies_are_one_flow_apart_from_users() -> None:
     objects = MemoryObjects()
     stored(objects)
-    (schema,) = (body for _, body in addons.part("nodes") if body["kind"] == "FlowSchema")
+    (schema,) = (body for _, body in manifests.part("nodes") if body["kind"] == "FlowSchema")
     objects.put("flowschemas", schema["metadata"]["name"], group="flowcontrol.apiserver.k8s.io", spec=schema["spec"])
     configuration, asked = Configuration(objects, 600, lambda: 0.0), parse("GET", "/api/v1/nodes", {})
-    one, other = (configuration.flow(User(name, (addons.NODE_AGENTS, *AUTHENTICATED)), asked) for name in "ab")
+    one, other = (configuration.flow(User(name, (manifests.NODE_AGENTS, *AUTHENTICATED)), asked) for name in "ab")
     assert (one.level.name, one.hand) == ("workload-low", other.hand)

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from apiserver import options
-from skiff.cluster import plan
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config import plan
+from skiff.cluster.config.settings import ClusterSettings, Layout
 
 #: Those of upstream's apiserver 1.36, as its --help lists them.
 UPSTREAMS = """

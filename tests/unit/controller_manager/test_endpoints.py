@@ -13,7 +13,7 @@ from controller_manager.endpointslice.endpoints import EndpointsController
 from controller_manager.endpointslice.mirroring import EndpointSliceMirroringController
 from controller_manager.endpointslice.node_servers import NodeServersController
 from controller_manager.views import Endpoint, EndpointSlice, ObjectReference
-from skiff.cluster import addons
+from skiff.cluster.addons import manifests
 from tests.unit.controller_manager.caches import NOW, THEN, Caches, condition, creates, deletes, events, pod, replaces
 from tests.unit.controller_manager.world import World
 
@@ -326,7 +326,7 @@ def test_services_without_selector_or_pods_are_somebody_elses(spec: dict[str, An
 # The nodes' DNS servers
 
 
-DNS_SERVICE = addons.part("dns", dns_ip="10.96.0.10", dns=10053, dns_metrics=9153)[0][1]
+DNS_SERVICE = manifests.part("dns", dns_ip="10.96.0.10", dns=10053, dns_metrics=9153)[0][1]
 
 
 def dns_node(name: str, address: str, ready: str = "True") -> dict[str, Any]:

@@ -14,7 +14,7 @@ import pytest
 from component_base.processes import birth
 from kube_proxy.entry import HTTP_PROXY_PID
 from kube_proxy.http.process import HaproxyProcess
-from skiff.cluster import teardown
+from skiff.cluster.phases import teardown
 from tests.unit.kube_proxy.outside import WEB, Outside
 from tests.waiting import until
 

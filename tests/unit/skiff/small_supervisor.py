@@ -6,9 +6,10 @@ import json
 import sys
 from typing import Any
 
-from skiff.cluster import launch, plan, supervisor
-from skiff.cluster.plan import Probe, Process
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config import plan
+from skiff.cluster.config.plan import Probe, Process
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.supervisor import daemon, launch
 
 
 def command(layout: Layout) -> list[str]:
@@ -31,9 +32,9 @@ class AlwaysReady:
 
 
 if __name__ == "__main__":
-    replaced: Any = supervisor
+    replaced: Any = daemon
     replaced.Prober = AlwaysReady
     replaced = plan
     replaced.processes = processes
     launch.supervisor_command = command
-    sys.exit(supervisor.main())
+    sys.exit(daemon.main())

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster import backup, settings
-from skiff.cluster.backup import ArchiveError
-from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.backup import archive
+from skiff.cluster.backup.archive import ArchiveError
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 
 #: The store is outside the cluster, so a restore needs no snapshot.
 SAVED = ClusterSettings(node_name="a", node_ip="10.0.0.1", etcd_servers=("https://10.0.0.9:2379",))
@@ -25,18 +26,18 @@ def saved(tmp_path: Path) -> Path:
     settings.save(source / "cluster.json", SAVED)
     (source / "ca.key").write_bytes(b"secret" * 500)
     path = tmp_path / "saved"
-    backup.write_archive(path, {"cluster.json": source / "cluster.json", "pki/etcd/ca.key": source / "ca.key"})
+    archive.write_archive(path, {"cluster.json": source / "cluster.json", "pki/etcd/ca.key": source / "ca.key"})
     return path
 
 
 def restored(path: Path, folder: Path) -> ClusterSettings:
-    return backup.restore(path, Layout.of(folder), "127.0.0.2", lambda _: None)
+    return archive.restore(path, Layout.of(folder), "127.0.0.2", lambda _: None)
 
 
-def crafted(path: Path, entry: tarfile.TarInfo, form: int = backup.FORMAT) -> Path:
+def crafted(path: Path, entry: tarfile.TarInfo, form: int = archive.FORMAT) -> Path:
     """An archive with an empty entry of this name, which its table of contents lists."""
     contents = json.dumps({"format": form, "sums": {entry.name: hashlib.sha256().hexdigest()}}).encode()
-    first = tarfile.TarInfo(backup.CONTENTS)
+    first = tarfile.TarInfo(archive.CONTENTS)
     first.size = len(contents)
     with tarfile.open(path, "w") as made:
         made.addfile(first, io.BytesIO(contents))
@@ -74,9 +75,9 @@ def test_a_restore_that_was_killed_is_done_again(saved: Path, tmp_path: Path) ->
     layout.pki.mkdir()
     (layout.pki / "of-the-killed-one").touch()
     with pytest.raises(SettingsError, match="was interrupted; run `skiff restore`"):
-        backup.check_finished(layout)
+        archive.check_finished(layout)
     restored(saved, layout.state)
-    backup.check_finished(layout)
+    archive.check_finished(layout)
     assert sorted(path.name for path in layout.state.iterdir()) == ["cluster.json", "pki"]
     assert [path.name for path in layout.pki.iterdir()] == ["etcd"]
 
@@ -120,7 +121,7 @@ def test_a_damaged_file_is_refused_and_nothing_is_left(
 def test_no_file_leaves_its_place(tmp_path: Path, name: str) -> None:
     (tmp_path / "new").mkdir()
     with pytest.raises(ArchiveError, match="no part of a backup"):
-        backup.unpack(crafted(tmp_path / "made", tarfile.TarInfo(name)), tmp_path / "new")
+        archive.unpack(crafted(tmp_path / "made", tarfile.TarInfo(name)), tmp_path / "new")
     assert not (tmp_path / "outside").exists()
     assert not list((tmp_path / "new").iterdir())
 
@@ -130,10 +131,10 @@ def test_only_plain_files_are_taken(tmp_path: Path, kind: bytes) -> None:
     entry = tarfile.TarInfo("pki/ca.key")
     entry.type, entry.linkname = kind, "cluster.json"
     with pytest.raises(ArchiveError, match="no part of a backup"):
-        backup.unpack(crafted(tmp_path / "made", entry), tmp_path / "new")
+        archive.unpack(crafted(tmp_path / "made", entry), tmp_path / "new")
 
 
 def test_a_later_format_is_named(tmp_path: Path) -> None:
-    made = crafted(tmp_path / "made", tarfile.TarInfo("pki/ca.key"), backup.FORMAT + 1)
+    made = crafted(tmp_path / "made", tarfile.TarInfo("pki/ca.key"), archive.FORMAT + 1)
     with pytest.raises(ArchiveError, match="it has format 2, and this skiff reads format 1"):
-        backup.unpack(made, tmp_path / "new")
+        archive.unpack(made, tmp_path / "new")

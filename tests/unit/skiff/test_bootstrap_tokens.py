@@ -6,14 +6,15 @@ import pytest
 
 from component_base.rng import seeded
 from kubeclient.agreements.bootstrap_tokens import TOKEN, BootstrapToken
-from skiff.cluster import addons, bootstrap_tokens
+from skiff.cluster.addons import manifests
+from skiff.cluster.pki import bootstrap_tokens
 
 NOW = 1_800_000_000.0
 
 
 def made(expires: float | None = NOW + 3600) -> BootstrapToken:
     identifier, _, secret = bootstrap_tokens.draw(seeded(1)).partition(".")
-    return BootstrapToken(identifier, secret, expires, ("authentication", "signing"), (addons.BOOTSTRAPPERS,), "x")
+    return BootstrapToken(identifier, secret, expires, ("authentication", "signing"), (manifests.BOOTSTRAPPERS,), "x")
 
 
 def test_a_drawn_token_has_the_form_and_differs() -> None:

@@ -13,8 +13,10 @@ from click.testing import CliRunner
 
 from component_base.clock import SystemClock
 from skiff.__main__ import root
-from skiff.cluster import certificates, launch, settings, status, user_kubeconfig
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config import settings, user_kubeconfig
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.pki import certificates
+from skiff.cluster.supervisor import launch, status
 from tests.manual_clock import ManualClock
 
 #: Nothing listens there.

@@ -13,8 +13,11 @@ import pytest
 from apiserver.encryption import configuration
 from component_base.pki import CertificateAuthority, Usage
 from kubeclient.kubeconfig import document
-from skiff.cluster import addons, certificates, encryption, host_files, plan, settings, user_kubeconfig
-from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.addons import manifests
+from skiff.cluster.config import plan, settings, user_kubeconfig
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import directories
+from skiff.cluster.pki import certificates, encryption
 from skiff.commands.up import check_extra_flags, extra_flags, kept_history, say_what_next
 from tests.manual_clock import ManualClock
 
@@ -294,9 +297,9 @@ def test_certificates_of_another_authority_or_user_are_replaced(layout: Layout) 
 
 def test_nodes_write_no_endpoint_slices() -> None:
     """A user who may write them can redirect the traffic of any Service."""
-    objects = [body for _, body in addons.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")]
+    objects = [body for _, body in manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")]
     roles = {body["metadata"]["name"]: body["rules"] for body in objects if body["kind"] in ("Role", "ClusterRole")}
-    nobodys = {"system:nodes", "system:node-agents", addons.BOOTSTRAPPERS}
+    nobodys = {"system:nodes", "system:node-agents", manifests.BOOTSTRAPPERS}
     granted = [
         rule
         for body in objects
@@ -315,7 +318,7 @@ def test_only_the_admin_may_do_everything(layout: Layout) -> None:
 
 
 def test_private_files_are_private(layout: Layout) -> None:
-    host_files.prepare(wanted(), layout)
+    directories.prepare(wanted(), layout)
     certificates.ensure(wanted(), layout, ManualClock(NOW))
     for path in [*layout.pki.rglob("*.key"), *layout.kubeconfigs.glob("*.conf")]:
         assert path.stat().st_mode & 0o077 == 0, path
@@ -327,24 +330,24 @@ def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_d
     logs = folder / "log"
     (logs / "pods").mkdir(parents=True)
     layout = Layout(folder / "state", folder / "run", logs / "skiff")
-    host_files.prepare(wanted(), layout)
-    host_files.prepare(wanted(), layout)
+    directories.prepare(wanted(), layout)
+    directories.prepare(wanted(), layout)
     assert (logs / "containers").samefile(logs / "skiff" / "containers")
     assert not (logs / "pods").is_symlink()
-    host_files.remove(layout)
+    directories.remove(layout)
     assert [one.name for one in logs.iterdir()] == ["pods"]
 
 
 def test_a_path_too_long_for_sockets_is_refused(tmp_path: Path) -> None:
     with pytest.raises(SettingsError, match="too long a path for unix sockets"):
-        host_files.prepare(wanted(), Layout.of(tmp_path / ("x" * 60)))
+        directories.prepare(wanted(), Layout.of(tmp_path / ("x" * 60)))
 
 
 # First objects
 
 
 def test_the_recipes_account_reads_and_changes_nothing() -> None:
-    objects = addons.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
+    objects = manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
     ours = {body["metadata"]["name"]: body for path, body in objects if path.endswith("clusterroles")}
     assert ours["skiff:path-reader"]["rules"] == [{"nonResourceURLs": ["/"], "verbs": ["get"]}]
     bindings = [body for path, body in objects if path.endswith("clusterrolebindings")]
@@ -352,12 +355,12 @@ def test_the_recipes_account_reads_and_changes_nothing() -> None:
     granted = {b["roleRef"]["name"] for b in bindings if account in b["subjects"]}
     assert granted == {"skiff:path-reader", "view"}
     assert not any(b["roleRef"]["name"] == "cluster-admin" for b in bindings)
-    without = addons.objects(wanted(classic_tokens=False), "PEM", "PEM", "https://10.0.0.1:6443")
+    without = manifests.objects(wanted(classic_tokens=False), "PEM", "PEM", "https://10.0.0.1:6443")
     assert not [body for _, body in without if account in body.get("subjects", ())]
 
 
 def test_kube_dns_carries_the_label_that_cluster_info_lists() -> None:
-    objects = addons.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
+    objects = manifests.objects(wanted(), "PEM", "PEM", "https://10.0.0.1:6443")
     (service,) = (body for _, body in objects if body["metadata"]["name"] == "kube-dns")
     assert service["metadata"]["labels"]["kubernetes.io/cluster-service"] == "true"
     assert service["spec"]["clusterIP"] == "10.96.0.10"

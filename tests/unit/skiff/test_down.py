@@ -16,8 +16,12 @@ import skiff
 from component_base.clock import SystemClock
 from kubeclient.rest import RestClient
 from skiff.__main__ import root
-from skiff.cluster import certificates, host_files, masters, settings, teardown, user_kubeconfig, versions
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config import settings, user_kubeconfig
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.host import directories
+from skiff.cluster.membership import control_plane_join, versions
+from skiff.cluster.phases import teardown
+from skiff.cluster.pki import certificates
 from skiff.commands.down import belongings
 
 
@@ -67,7 +71,7 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     """The first one removes the file by which the context is known as this cluster's."""
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(os, "chown", Mock())
-    monkeypatch.setattr(masters, "leave", AsyncMock(return_value=""))
+    monkeypatch.setattr(control_plane_join, "leave", AsyncMock(return_value=""))
     for name in ("end_services", "end_containers", "remove_network"):
         monkeypatch.setattr(teardown, name, Mock())
     certificates.ensure(settings.of(layout), layout, SystemClock())
@@ -106,7 +110,7 @@ def test_a_master_whose_store_is_outside_takes_its_node_and_its_version_along(
 
 def test_files_of_others_stay(layout: Layout) -> None:
     (layout.state / "photos").mkdir()
-    assert host_files.remove(layout) == []
+    assert directories.remove(layout) == []
     assert [path.name for path in layout.state.iterdir()] == ["photos"]
 
 

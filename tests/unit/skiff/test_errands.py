@@ -8,9 +8,10 @@ from pathlib import Path
 import pytest
 
 from component_base.clock import SystemClock
-from skiff.cluster import certificates, settings
-from skiff.cluster.errands import DAY_SECONDS, renew_each_day
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.pki import certificates
+from skiff.cluster.supervisor.periodic_tasks import DAY_SECONDS, renew_each_day
 from tests.manual_clock import ManualClock
 from tests.waiting import until
 

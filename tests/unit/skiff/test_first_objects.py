@@ -13,10 +13,10 @@ from apimachinery.patch.last_applied import ANNOTATION as LAST_APPLIED
 from kubeclient.agreements.volumes import CLASSES, DEFAULT_CLASS
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster import first_objects
-from skiff.cluster.addons import INGRESS_CLASSES, METRICS_SERVICE
-from skiff.cluster.gateway_api import CLASSES as GATEWAY_CLASSES
-from skiff.cluster.settings import ClusterSettings
+from skiff.cluster.addons import bootstrap_objects
+from skiff.cluster.addons.gateway_api import CLASSES as GATEWAY_CLASSES
+from skiff.cluster.addons.manifests import INGRESS_CLASSES, METRICS_SERVICE
+from skiff.cluster.config.settings import ClusterSettings
 from tests.manual_clock import ManualClock
 from tests.quick_clock import QuickClock
 
@@ -33,13 +33,13 @@ def secrets(there_after: float, clock: ManualClock) -> RestClient:
 
 async def test_the_first_token_is_waited_for() -> None:
     clock = QuickClock()
-    assert await first_objects.wait_for_token(secrets(3.0, clock), clock, 15.0)
+    assert await bootstrap_objects.wait_for_token(secrets(3.0, clock), clock, 15.0)
     assert 3.0 <= clock.monotonic() < 4.0
 
 
 async def test_a_token_that_does_not_come_holds_nobody_up_for_ever() -> None:
     clock = QuickClock()
-    assert not await first_objects.wait_for_token(secrets(100.0, clock), clock, 15.0)
+    assert not await bootstrap_objects.wait_for_token(secrets(100.0, clock), clock, 15.0)
     assert clock.monotonic() < 16.0
 
 
@@ -75,7 +75,7 @@ class Store:
 async def up(store: Store, classes: str = CLASSES, **more: Any) -> list[str]:
     """The classes of one kind after `skiff up`."""
     settings = ClusterSettings(node_name="n", node_ip="10.0.0.1", **more)
-    await first_objects.apply(store.client(), settings, "", "", "https://10.0.0.1:6443")
+    await bootstrap_objects.apply(store.client(), settings, "", "", "https://10.0.0.1:6443")
     return [path.rpartition("/")[2] for path in store.objects if path.startswith(classes)]
 
 
@@ -156,5 +156,5 @@ async def test_a_node_is_labelled_although_the_client_leaves_a_busy_apiserver_me
         return httpx.Response(200, json={})
 
     client = RestClient(KubeConfig("https://10.0.0.1:6443"), transport=httpx.MockTransport(answer))
-    await first_objects.mark_control_plane(client, "n")
+    await bootstrap_objects.mark_control_plane(client, "n")
     assert sent[-1] == ("PATCH", {"metadata": {"labels": {"node-role.kubernetes.io/control-plane": ""}}})

@@ -14,8 +14,12 @@ from click.testing import CliRunner
 from component_base.pki import CertificateAuthority
 from kubeclient import certificate_files
 from skiff.__main__ import root
-from skiff.cluster import certificates, completion, health, settings, status, worker_certificates
-from skiff.cluster.settings import ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster import health
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.phases import post_start
+from skiff.cluster.pki import certificates, worker_certificates
+from skiff.cluster.supervisor import status
 from tests.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
@@ -92,10 +96,10 @@ async def test_a_worker_that_was_off_for_too_long_is_told_how_it_comes_back(layo
     certificate_files.write(own, long_ago.issue("system:node:a", ("system:nodes",)))
     assert wrong(layout, wanted=worker)["identity of this node"] == "its certificate has ended"
     with pytest.raises(SettingsError, match="has ended while it was off; run `skiff token create` on a master"):
-        await completion.renew_worker(worker, layout, ManualClock(NOW))
+        await post_start.renew_worker(worker, layout, ManualClock(NOW))
     layout.kubeconfigs.joinpath(worker_certificates.BOOTSTRAP).touch()
     layout.kubeconfigs.joinpath("kubelet.conf").unlink()
-    assert await completion.renew_worker(worker, layout, ManualClock(NOW)) == []
+    assert await post_start.renew_worker(worker, layout, ManualClock(NOW)) == []
 
 
 @pytest.mark.parametrize("name", ["pki/apiserver.crt", "pki/etcd/ca.crt", "kubeconfig/admin.conf"])
@@ -103,7 +107,7 @@ async def test_a_worker_that_was_off_for_too_long_is_told_how_it_comes_back(layo
 def test_a_damaged_certificate_is_named(
     layout: Layout, name: str, command: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.cluster.leaders.SECONDS", 0.0)  # nobody answers
+    monkeypatch.setattr("skiff.cluster.membership.leaders.SECONDS", 0.0)  # nobody answers
     (layout.state / name).write_bytes(b"")
     layout.run.mkdir()
     status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[]))

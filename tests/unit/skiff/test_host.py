@@ -10,9 +10,9 @@ import pytest
 from component_base.hosts import has_address
 from cri_shim import settings as shim
 from cri_shim.oci import apparmor_profile
-from skiff.cluster import host
-from skiff.cluster.settings import ClusterSettings, SettingsError
-from skiff.cluster.status import is_running
+from skiff.cluster.config.settings import ClusterSettings, SettingsError
+from skiff.cluster.host import preflight
+from skiff.cluster.supervisor.status import is_running
 
 FEATURES = '{"linux": {"mountExtensions": {"idmap": {"enabled": true}}}}'
 ADVICE = {
@@ -44,10 +44,10 @@ def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_ho
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     here, elsewhere = "127.0.0.1", "198.51.100.7"
-    monkeypatch.setattr(host, "primary_ip", {4: here, 6: None}.get)
+    monkeypatch.setattr(preflight, "primary_ip", {4: here, 6: None}.get)
 
     def address(given: str, stored: str) -> str:
-        return host.located(ClusterSettings(node_name="n", node_ip=stored), given).node_ip
+        return preflight.located(ClusterSettings(node_name="n", node_ip=stored), given).node_ip
 
     assert address("", "127.0.0.2") == "127.0.0.2"
     assert address("", elsewhere) == here
@@ -57,10 +57,10 @@ def test_a_cluster_keeps_its_address_while_the_host_has_it_and_moves_with_the_ho
     with pytest.raises(SettingsError, match="--node-ip: ::1 fits none of the pods' ranges"):
         address("::1", here)
     two = ClusterSettings(node_name="n", service_cidr="fd00:1::/112", pod_cidr="fd00:2::/56,10.244.0.0/16")
-    assert host.located(two, f"{here},::1").node_ips == ("::1", here)
+    assert preflight.located(two, f"{here},::1").node_ips == ("::1", here)
     with pytest.raises(SettingsError, match="this host has no IPv6 address but loopback"):
-        host.located(two, here)
-    monkeypatch.setattr(host, "primary_ip", lambda *_: None)
+        preflight.located(two, here)
+    monkeypatch.setattr(preflight, "primary_ip", lambda *_: None)
     assert address("", elsewhere) == elsewhere, "a laptop without a network"
 
 
@@ -75,13 +75,13 @@ def test_doctor_names_what_only_some_pods_or_clusters_need(
     monkeypatch.setattr(shim, "kernel_version", lambda: (6, 3))
     monkeypatch.setattr(apparmor_profile, "is_enabled", lambda: True)
     monkeypatch.setattr(apparmor_profile, "find_parser", lambda: "/sbin/apparmor_parser" if able else None)
-    monkeypatch.setattr(host, "has_ipv6", lambda: able)
-    monkeypatch.setattr(host, "CGROUPS", tmp_path)
+    monkeypatch.setattr(preflight, "has_ipv6", lambda: able)
+    monkeypatch.setattr(preflight, "CGROUPS", tmp_path)
     if able:
         (tmp_path / "cgroup.controllers").write_text("cpuset cpu io memory pids")
     for name in ("cpu", "memory", "pids"):
         (tmp_path / name).mkdir()
-    found = {one.subject: one for one in host.inspect_host()}
+    found = {one.subject: one for one in preflight.inspect_host()}
     for subject, advice in ADVICE.items():
         assert found[subject].ok is able
         assert able or advice in found[subject].advice
@@ -90,8 +90,8 @@ def test_doctor_names_what_only_some_pods_or_clusters_need(
 
 def test_doctor_knows_how_a_raspberry_pi_gets_limits_of_memory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "cgroup.controllers").write_text("cpuset cpu io pids")
-    monkeypatch.setattr(host, "CGROUPS", tmp_path)
-    (found,) = (one for one in host.inspect_host() if one.subject == "cgroups")
+    monkeypatch.setattr(preflight, "CGROUPS", tmp_path)
+    (found,) = (one for one in preflight.inspect_host() if one.subject == "cgroups")
     assert (found.ok, found.fatal) == (False, True)
     assert found.detail.startswith("v2, without memory")
     assert "`cgroup_enable=memory`" in found.advice

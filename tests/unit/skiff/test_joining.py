@@ -24,10 +24,15 @@ from kubeclient import certificate_files
 from kubeclient.agreements.cluster_info import signature
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster import addons, certificates, host, joining, launch, masters, plan, settings, worker_certificates
-from skiff.cluster.joining import Invitation
-from skiff.cluster.settings import ClusterSettings, Layout, Ports, SettingsError
-from skiff.cluster.shared_keys import SharedKeys
+from skiff.cluster.addons import manifests
+from skiff.cluster.config import plan, settings
+from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.host import preflight
+from skiff.cluster.membership import control_plane_join, token_discovery
+from skiff.cluster.membership.token_discovery import Invitation
+from skiff.cluster.pki import certificates, worker_certificates
+from skiff.cluster.pki.shared_keys import SharedKeys
+from skiff.cluster.supervisor import launch
 from skiff.commands import join
 from skiff.commands.conventions import Progress
 from tests.manual_clock import ManualClock
@@ -61,13 +66,13 @@ def client(*answers: tuple[str, int, dict[str, Any]]) -> RestClient:
 
 
 def settings_map() -> tuple[str, int, dict[str, Any]]:
-    return "/configmaps/skiff-settings", 200, addons.cluster_settings(CLUSTER)
+    return "/configmaps/skiff-settings", 200, manifests.cluster_settings(CLUSTER)
 
 
 def test_the_server_may_be_given_without_scheme_and_port() -> None:
     good = "sha256:" + "a" * 64
-    assert joining.invitation("10.0.0.1", TOKEN, good).server == SERVER
-    assert joining.invitation("https://[fd00::1]:7443/", TOKEN, good).server == "https://[fd00::1]:7443"
+    assert token_discovery.invitation("10.0.0.1", TOKEN, good).server == SERVER
+    assert token_discovery.invitation("https://[fd00::1]:7443/", TOKEN, good).server == "https://[fd00::1]:7443"
 
 
 @pytest.mark.parametrize(
@@ -83,26 +88,26 @@ def test_the_server_may_be_given_without_scheme_and_port() -> None:
 )
 def test_a_flag_that_cannot_be_right_is_named(server: str, token: str, ca_hash: str, flag: str) -> None:
     with pytest.raises(SettingsError, match=flag):
-        joining.invitation(server, token, ca_hash)
+        token_discovery.invitation(server, token, ca_hash)
 
 
 def test_the_authority_of_the_right_hash_is_trusted(authority: CertificateAuthority) -> None:
-    shown = addons.cluster_info(authority.certificate_pem.decode(), SERVER)
-    assert joining.authority_of(shown, invited(authority)) == authority.certificate_pem
+    shown = manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
+    assert token_discovery.authority_of(shown, invited(authority)) == authority.certificate_pem
 
 
 def test_another_authority_is_not(authority: CertificateAuthority) -> None:
-    shown = addons.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
+    shown = manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
     with pytest.raises(SettingsError, match=r"--ca-hash: .* nothing was sent to it"):
-        joining.authority_of(shown, invited(authority))
+        token_discovery.authority_of(shown, invited(authority))
 
 
 def test_what_is_shown_beside_the_right_authority_is_not_trusted(authority: CertificateAuthority) -> None:
     """An attacker between the hosts could add an authority of his own behind the real one."""
     other = CertificateAuthority.create("kubernetes").certificate_pem
     for both in (authority.certificate_pem + other, other + authority.certificate_pem):
-        shown = addons.cluster_info(both.decode(), SERVER)
-        assert joining.authority_of(shown, invited(authority)) == authority.certificate_pem
+        shown = manifests.cluster_info(both.decode(), SERVER)
+        assert token_discovery.authority_of(shown, invited(authority)) == authority.certificate_pem
 
 
 @pytest.mark.parametrize(
@@ -111,10 +116,10 @@ def test_what_is_shown_beside_the_right_authority_is_not_trusted(authority: Cert
 async def test_cluster_info_has_to_be_signed_with_the_token(
     authority: CertificateAuthority, signer: str, is_trusted: bool
 ) -> None:
-    shown = addons.cluster_info(authority.certificate_pem.decode(), SERVER)
+    shown = manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
     identifier, _, secret = signer.partition(".")
     shown["data"][f"jws-kubeconfig-{identifier}"] = signature(shown["data"]["kubeconfig"], identifier, secret)
-    asking = joining.discover(invited(authority), QuickClock(), client(("/cluster-info", 200, shown)))
+    asking = token_discovery.discover(invited(authority), QuickClock(), client(("/cluster-info", 200, shown)))
     if is_trusted:
         assert await asking == authority.certificate_pem
     else:
@@ -125,11 +130,11 @@ async def test_cluster_info_has_to_be_signed_with_the_token(
 @pytest.mark.parametrize("data", [{}, {"kubeconfig": "]["}, {"kubeconfig": "clusters: []"}])
 def test_a_cluster_info_without_authority_is_refused(authority: CertificateAuthority, data: dict[str, str]) -> None:
     with pytest.raises(SettingsError, match="names no certificate authority"):
-        joining.authority_of({"data": data}, invited(authority))
+        token_discovery.authority_of({"data": data}, invited(authority))
 
 
 async def test_a_worker_learns_the_clusters_settings(authority: CertificateAuthority) -> None:
-    learnt = await joining.learn(client(settings_map()), invited(authority), "w")
+    learnt = await token_discovery.learn(client(settings_map()), invited(authority), "w")
     assert (learnt.role, learnt.server) == ("worker", SERVER)
     assert (learnt.service_cidr, learnt.cluster_domain) == ("10.97.0.0/16", "lab.local")
     assert learnt.dns_ip == "10.97.0.10"
@@ -138,7 +143,7 @@ async def test_a_worker_learns_the_clusters_settings(authority: CertificateAutho
 @pytest.mark.parametrize(("ready", "free"), [("True", False), ("Unknown", True)])
 async def test_the_name_of_a_ready_node_is_taken(authority: CertificateAuthority, ready: str, free: bool) -> None:
     node = {"status": {"conditions": [{"type": "Ready", "status": ready}]}}
-    asking = joining.learn(client(settings_map(), ("/nodes/w", 200, node)), invited(authority), "w")
+    asking = token_discovery.learn(client(settings_map(), ("/nodes/w", 200, node)), invited(authority), "w")
     if free:
         assert (await asking).node_name == "w"
     else:
@@ -150,7 +155,7 @@ async def test_the_name_of_a_ready_node_is_taken(authority: CertificateAuthority
 async def test_a_token_that_is_refused_is_named(authority: CertificateAuthority, code: int, sentence: str) -> None:
     status = {"kind": "Status", "code": code, "reason": "Unauthorized", "message": "no"}
     with pytest.raises(SettingsError, match=f"--token: it .*{sentence}"):
-        await joining.learn(client(("skiff-settings", code, status)), invited(authority), "w")
+        await token_discovery.learn(client(("skiff-settings", code, status)), invited(authority), "w")
 
 
 async def test_agents_ask_for_certificates_of_their_own(authority: CertificateAuthority) -> None:
@@ -176,24 +181,24 @@ async def test_agents_ask_for_certificates_of_their_own(authority: CertificateAu
 
 def test_a_host_that_joins_keeps_past_states_for_as_long_as_the_others() -> None:
     """Any master may compact the store next, with its own interval."""
-    published = addons.cluster_settings(msgspec.structs.replace(CLUSTER, history=3600))["data"]
-    learnt = joining.worker_settings(published, SERVER, "m2")
-    assert masters.master_settings(learnt, SharedKeys(files={}, apiserver_port=6443)).history == 3600
-    without = addons.cluster_settings(CLUSTER)["data"]
+    published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, history=3600))["data"]
+    learnt = token_discovery.worker_settings(published, SERVER, "m2")
+    assert control_plane_join.master_settings(learnt, SharedKeys(files={}, apiserver_port=6443)).history == 3600
+    without = manifests.cluster_settings(CLUSTER)["data"]
     assert "history" not in without, "it would take back what another master has published"
-    assert joining.worker_settings(without, SERVER, "m2").history == 0
+    assert token_discovery.worker_settings(without, SERVER, "m2").history == 0
 
 
 def test_a_master_that_joins_gives_no_tokens_that_the_cluster_does_not_want(tmp_path: Path) -> None:
-    published = addons.cluster_settings(msgspec.structs.replace(CLUSTER, classic_tokens=False))["data"]
-    learnt = joining.worker_settings(published, SERVER, "m2")
-    wanted = masters.master_settings(learnt, SharedKeys(files={}, apiserver_port=6443))
+    published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, classic_tokens=False))["data"]
+    learnt = token_discovery.worker_settings(published, SERVER, "m2")
+    wanted = control_plane_join.master_settings(learnt, SharedKeys(files={}, apiserver_port=6443))
     assert not wanted.classic_tokens
     assert "--classic-tokens=false" in plan.controller_manager(wanted, Layout.of(tmp_path)).argv
 
 
 def test_a_worker_runs_only_what_a_worker_needs(tmp_path: Path) -> None:
-    wanted = joining.worker_settings(addons.cluster_settings(CLUSTER)["data"], SERVER, "w")
+    wanted = token_discovery.worker_settings(manifests.cluster_settings(CLUSTER)["data"], SERVER, "w")
     processes = {process.name: process for process in plan.processes(wanted, Layout.of(tmp_path))}
     assert sorted(processes) == ["cluster_dns", "containerd", "cri_shim", "kube_proxy", "kubelet"]
     assert f"--bootstrap-kubeconfig={tmp_path}/kubeconfig/bootstrap-kubelet.conf" in processes["kubelet"].argv
@@ -210,7 +215,7 @@ def test_files_of_a_worker_keep_the_token_private(tmp_path: Path, authority: Cer
 @pytest.mark.parametrize("name", ["", "Under_score", "UPPER"])
 def test_a_name_that_no_node_can_have_is_refused(name: str) -> None:
     with pytest.raises(SettingsError, match="--node-name"):
-        joining.worker_settings(addons.cluster_settings(CLUSTER)["data"], SERVER, name)
+        token_discovery.worker_settings(manifests.cluster_settings(CLUSTER)["data"], SERVER, name)
 
 
 async def test_a_certificate_for_another_name_is_explained(authority: CertificateAuthority, tmp_path: Path) -> None:
@@ -224,7 +229,7 @@ async def test_a_certificate_for_another_name_is_explained(authority: Certificat
     asked = Invitation(url, TOKEN, spki_hash(authority.certificate_pem))
     try:
         with pytest.raises(SettingsError, match=r"--server: .*`skiff up --apiserver-name 127.0.0.1`"):
-            await joining.learn(api, asked, "w")
+            await token_discovery.learn(api, asked, "w")
     finally:
         server.close()
         await api.close()
@@ -253,13 +258,13 @@ async def test_a_worker_follows_its_control_plane_to_another_address_only_with_p
     """No server listens at the new address, so nothing may change."""
     layout, authority = Layout.of(tmp_path), CertificateAuthority.create("kubernetes")
     pair = authority.issue("system:node:w", ["system:nodes"])
-    for name in joining.FILES:
+    for name in token_discovery.FILES:
         write_private(layout.kubeconfigs / name, certificates.kubeconfig(SERVER, authority.certificate_pem, pair))
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
     with pytest.raises(SettingsError, match=f"belongs to {SERVER}, and what answers at https://127.0.0.1:1 is not"):
-        await joining.follow(worker, layout, "https://127.0.0.1:1", QuickClock())
-    assert {KubeConfig.load(layout.kubeconfigs / name).server for name in joining.FILES} == {SERVER}
-    joining.lead(layout.kubeconfigs / "kubelet.conf", "https://10.0.0.9:6443")
+        await token_discovery.follow(worker, layout, "https://127.0.0.1:1", QuickClock())
+    assert {KubeConfig.load(layout.kubeconfigs / name).server for name in token_discovery.FILES} == {SERVER}
+    token_discovery.lead(layout.kubeconfigs / "kubelet.conf", "https://10.0.0.9:6443")
     moved = KubeConfig.load(layout.kubeconfigs / "kubelet.conf")
     assert (moved.server, moved.client_certificate) == ("https://10.0.0.9:6443", pair.certificate)
 
@@ -287,7 +292,7 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
 
     monkeypatch.setattr(join, "_new_identity", new_identity)
     monkeypatch.setattr(launch, "restart_readers", restart_readers)
-    monkeypatch.setattr(host, "need_tools", lambda _: None)
+    monkeypatch.setattr(preflight, "need_tools", lambda _: None)
     wish = join.JoinOptions((SERVER, TOKEN, invited(authority).ca_hash), None, None, "", True)
     assert await join.joined(layout, wish, clock, Progress(clock)) == worker
     assert not worker_certificates.identity_has_ended(layout, clock)
@@ -301,7 +306,7 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     write_file(layout.pki / "ca.crt", CertificateAuthority.create("old").certificate_pem, 0o644)
     settings.save(layout.settings, ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    monkeypatch.setattr(host, "need_tools", lambda _: None)
+    monkeypatch.setattr(preflight, "need_tools", lambda _: None)
     wish = join.JoinOptions((SERVER, TOKEN, invited(authority).ca_hash), None, None, "", True)
     with pytest.raises(SettingsError, match="--ca-hash: this host belongs to another cluster"):
         await join.joined(layout, wish, clock, Progress(clock))

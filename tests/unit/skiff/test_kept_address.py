@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 
 from component_base.hosts import has_address
-from skiff.cluster import kept_address
-from skiff.cluster.settings import SettingsError
+from skiff.cluster.config.settings import SettingsError
+from skiff.cluster.host import fallback_address
 from tests.manual_clock import ManualClock
 from tests.unit.kube_proxy.places import Place
 
@@ -57,32 +57,32 @@ def hears_of(neighbour: Place) -> bool:
 
 def test_the_address_stays_for_the_host_alone_until_a_network_gives_it_back(places: tuple[Place, Place]) -> None:
     host, neighbour = places
-    assert not host.do(lambda: kept_address.settle(OURS)), "the network device has it"
+    assert not host.do(lambda: fallback_address.settle(OURS)), "the network device has it"
     assert hears_of(neighbour)
 
     host.run("ip", "address", "delete", f"{OURS}/24", "dev", "eth0")
     host.run("ip", "address", "add", "192.0.2.99/24", "dev", "eth0")  # as in another network
     assert not host.do(lambda: has_address(OURS))
-    assert host.do(lambda: kept_address.settle(OURS))
-    assert host.do(lambda: has_address(OURS) and kept_address.is_kept(OURS))
+    assert host.do(lambda: fallback_address.settle(OURS))
+    assert host.do(lambda: has_address(OURS) and fallback_address.is_kept(OURS))
     assert not hears_of(neighbour), "there, the address may be somebody else's"
 
     host.run("ip", "address", "add", f"{OURS}/24", "dev", "eth0")
-    assert not host.do(lambda: kept_address.settle(OURS))
-    assert not host.do(lambda: kept_address.is_kept(OURS))
+    assert not host.do(lambda: fallback_address.settle(OURS))
+    assert not host.do(lambda: fallback_address.is_kept(OURS))
     assert hears_of(neighbour)
 
 
 def test_a_cluster_that_ends_or_moves_leaves_nothing_behind(places: tuple[Place, Place]) -> None:
     host, _ = places
     other = "198.51.100.7"
-    assert host.do(lambda: kept_address.settle(other))
-    assert not host.do(lambda: kept_address.settle(OURS))
+    assert host.do(lambda: fallback_address.settle(other))
+    assert not host.do(lambda: fallback_address.settle(OURS))
     assert not host.do(lambda: has_address(other)), "the cluster has another address now"
-    assert host.do(lambda: kept_address.settle(other))
-    assert not host.do(lambda: kept_address.settle()), "the cluster has ended"
+    assert host.do(lambda: fallback_address.settle(other))
+    assert not host.do(lambda: fallback_address.settle()), "the cluster has ended"
     assert not host.do(lambda: has_address(other))
-    assert host.do(kept_address.ARP_IGNORE.read_text) == "0\n"
+    assert host.do(fallback_address.ARP_IGNORE.read_text) == "0\n"
 
 
 def test_a_container_that_may_not_keep_it_says_so_once(
@@ -90,9 +90,9 @@ def test_a_container_that_may_not_keep_it_says_so_once(
 ) -> None:
     host, _ = places
     with pytest.raises(SettingsError, match=r"cannot keep it: .*192\.0\.2\.300"):
-        host.do(lambda: kept_address.settle("192.0.2.300"))
-    monkeypatch.setattr(kept_address, "ARP_IGNORE", Path("/proc/sys/not-there"))
-    host.do(lambda: asyncio.run(kept_address.keep(["198.51.100.7"], ManualClock())))
+        host.do(lambda: fallback_address.settle("192.0.2.300"))
+    monkeypatch.setattr(fallback_address, "ARP_IGNORE", Path("/proc/sys/not-there"))
+    host.do(lambda: asyncio.run(fallback_address.keep(["198.51.100.7"], ManualClock())))
     assert [record.getMessage() for record in caplog.records if "cannot keep it" in record.getMessage()]
     assert not host.do(lambda: has_address("198.51.100.7")), "others would be told that it is here"
 
@@ -107,7 +107,7 @@ def test_a_worker_moves_when_its_host_has_had_another_address_for_some_seconds(p
         async def move() -> None:
             moving.set()
 
-        keeping = asyncio.ensure_future(kept_address.keep([OURS], clock, move))
+        keeping = asyncio.ensure_future(fallback_address.keep([OURS], clock, move))
         for _ in range(60):
             await asyncio.sleep(0)
             clock.advance(1)

@@ -10,8 +10,9 @@ from click.testing import CliRunner
 
 from component_base.clock import SystemClock
 from skiff.__main__ import root
-from skiff.cluster import certificates, settings
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.pki import certificates
 
 
 @pytest.mark.parametrize(

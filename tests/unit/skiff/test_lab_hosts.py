@@ -12,9 +12,9 @@ from component_base.processes import birth
 from lab import machine
 from lab.hosts import cut_power
 from lab.machine import LabError
-from skiff.cluster import status
-from skiff.cluster.settings import Layout
-from skiff.cluster.status import ClusterStatus, ProcessStatus
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.supervisor import status
+from skiff.cluster.supervisor.status import ClusterStatus, ProcessStatus
 
 
 def test_notes_from_before_a_reboot_end_no_other_process(tmp_path: Path) -> None:

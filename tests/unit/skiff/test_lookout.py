@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 
 from component_base.pki import CertificateAuthority, Usage
-from skiff.cluster.lookout import Lookout, _Ear, answer, question, understand
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.supervisor.control_plane_discovery import Lookout, _Ear, answer, question, understand
 from tests.manual_clock import ManualClock
 
 CLUSTER, OTHER = "a" * 64, "b" * 64

@@ -12,9 +12,12 @@ import pytest
 
 from component_base.clock import SystemClock
 from kubeclient.etcd3 import EtcdClient, Member
-from skiff.cluster import certificates, encryption, launch, masters, plan, quorum, shared_keys, store_members
-from skiff.cluster.settings import ClusterSettings, Layout, Ports, SettingsError
-from skiff.cluster.shared_keys import SharedKeys
+from skiff.cluster.config import plan
+from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.membership import control_plane_join, etcd_members, quorum
+from skiff.cluster.pki import certificates, encryption, shared_keys
+from skiff.cluster.pki.shared_keys import SharedKeys
+from skiff.cluster.supervisor import launch
 from skiff_pb.etcd import rpc_pb2
 from tests.quick_clock import QuickClock
 
@@ -78,7 +81,7 @@ def test_a_certificate_key_that_cannot_be_one_is_refused_at_once(key: str) -> No
 
 def test_masters_share_the_port_of_the_apiserver(keys: SharedKeys) -> None:
     learned = msgspec.structs.replace(FIRST, node_name="m2", node_ip="10.0.0.2", role="worker")
-    made = masters.master_settings(learned, msgspec.structs.replace(keys, apiserver_port=7443))
+    made = control_plane_join.master_settings(learned, msgspec.structs.replace(keys, apiserver_port=7443))
     assert (made.role, made.server, made.ports) == ("control-plane", "https://10.0.0.2:7443", Ports(apiserver=7443))
 
 
@@ -107,8 +110,8 @@ async def test_a_further_masters_member_gets_a_vote(monkeypatch: pytest.MonkeyPa
     store = AsyncMock(EtcdClient)
     store.__aenter__.return_value = store
     store.status.side_effect = told
-    monkeypatch.setattr(store_members, "client", lambda *_: store)
-    await store_members.promote(FIRST, Layout.of(Path("/s")), QuickClock())
+    monkeypatch.setattr(etcd_members, "client", lambda *_: store)
+    await etcd_members.promote(FIRST, Layout.of(Path("/s")), QuickClock())
     store.promote.assert_awaited_once_with(7)
 
 
@@ -124,9 +127,9 @@ async def test_masters_that_join_at_the_same_time_know_each_others_names(monkeyp
     store = AsyncMock(EtcdClient)
     store.__aenter__.return_value = store
     store.members.side_effect = [[first, silent]] * 5 + [[first, other]] * 2
-    monkeypatch.setattr(store_members, "client", lambda *_: store)
+    monkeypatch.setattr(etcd_members, "client", lambda *_: store)
     second = msgspec.structs.replace(FIRST, node_name="m2", node_ip="10.0.0.2")
-    joined = await store_members.enrol(second, Layout.of(Path("/s")), ("https://10.0.0.1:2379",), QuickClock())
+    joined = await etcd_members.enrol(second, Layout.of(Path("/s")), ("https://10.0.0.1:2379",), QuickClock())
     assert joined.store_peers == {"m1": "https://10.0.0.1:2380", "m3": "https://10.0.0.3:2380"}
 
 
@@ -143,7 +146,7 @@ async def test_going_on_alone_does_not_leave_its_flag_behind_if_it_is_interrupte
     store = AsyncMock(EtcdClient)
     store.__aenter__.return_value, store.__aexit__.return_value = store, False
     store.members.side_effect = asyncio.CancelledError
-    monkeypatch.setattr(store_members, "client", lambda *_: store)
+    monkeypatch.setattr(etcd_members, "client", lambda *_: store)
     monkeypatch.setattr(launch, "replace_supervisor", replace_supervisor)
     with pytest.raises(asyncio.CancelledError):
         await quorum.go_on_alone(FIRST, layout, QuickClock(), print)
@@ -158,6 +161,6 @@ async def test_a_master_that_vanished_while_it_joined_is_removed_by_its_address(
     store = AsyncMock(EtcdClient)
     store.__aenter__.return_value = store
     store.members.return_value = [first, Member(3, "", ("https://10.0.0.3:2380",), (), True)]
-    monkeypatch.setattr(store_members, "client", lambda *_: store)
-    assert await store_members.forget(FIRST, Layout.of(Path("/s")), "10.0.0.3")
+    monkeypatch.setattr(etcd_members, "client", lambda *_: store)
+    assert await etcd_members.forget(FIRST, Layout.of(Path("/s")), "10.0.0.3")
     store.remove_member.assert_awaited_once_with(3)

@@ -10,8 +10,8 @@ from pathlib import Path
 import click
 import pytest
 
-from skiff.cluster import status
-from skiff.cluster.settings import Layout
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.supervisor import status
 from skiff.ctl.__main__ import changes_something
 
 PROGRAM = """

@@ -6,8 +6,8 @@ import asyncio
 
 import pytest
 
-from skiff.cluster.plan import Probe
-from skiff.cluster.probe import Prober
+from skiff.cluster.config.plan import Probe
+from skiff.cluster.host.probe import Prober
 
 
 async def test_a_service_on_this_host_is_asked_without_the_proxy(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
-from skiff.cluster import errands, schedule
-from skiff.cluster.schedule import Backups
-from skiff.cluster.settings import Layout
+from skiff.cluster.config import schedule
+from skiff.cluster.config.schedule import Backups
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.supervisor import periodic_tasks
 from tests.manual_clock import ManualClock
 
 NOW = 1_800_000_000.0
@@ -54,8 +55,8 @@ async def test_a_backup_that_fails_is_tried_again_before_the_next_is_due(
             save(wanted, clock.now())
         return len(tried) > 1
 
-    monkeypatch.setattr(errands, "_run", run)
-    working = asyncio.ensure_future(errands.back_up(wanted, Layout.of(tmp_path), clock))
+    monkeypatch.setattr(periodic_tasks, "_run", run)
+    working = asyncio.ensure_future(periodic_tasks.back_up(wanted, Layout.of(tmp_path), clock))
     for _ in range(14 * 10):
         await asyncio.sleep(0)
         clock.advance(HOUR / 10)
@@ -76,8 +77,8 @@ async def test_backups_go_on_when_a_clock_that_was_ahead_is_set_right(
         schedule.drop_oldest(wanted, clock.now())
         return True
 
-    monkeypatch.setattr(errands, "_run", run)
-    working = asyncio.ensure_future(errands.back_up(wanted, Layout.of(tmp_path), clock))
+    monkeypatch.setattr(periodic_tasks, "_run", run)
+    working = asyncio.ensure_future(periodic_tasks.back_up(wanted, Layout.of(tmp_path), clock))
     await asyncio.sleep(0)
     clock.set(NOW)
     for _ in range(8):

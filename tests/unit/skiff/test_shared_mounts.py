@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from component_base import mount_table
-from skiff.cluster.shared_mounts import commands, share
+from skiff.cluster.host.shared_mounts import commands, share
 
 PRIVATE = "1 0 8:1 / / rw - ext4 x rw\n"
 SHARED = "1 0 8:1 / / rw shared:1 - ext4 x rw\n"

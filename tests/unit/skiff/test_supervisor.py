@@ -16,10 +16,11 @@ from component_base.processes import describe_exit
 from component_base.tasks import spawn
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
-from skiff.cluster import launch, starting, status
-from skiff.cluster.plan import Probe, Process
-from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.supervisor import Supervisor, backoff_seconds, execute_next
+from skiff.cluster.config.plan import Probe, Process
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.phases import startup
+from skiff.cluster.supervisor import launch, status
+from skiff.cluster.supervisor.daemon import Supervisor, backoff_seconds, execute_next
 from tests.quick_clock import QuickClock
 from tests.waiting import until
 
@@ -161,11 +162,11 @@ async def test_a_supervisor_that_completes_the_start_stays(
         (launch, "changed", lambda *_: []),
         (launch, "stale", lambda _: [failed]),
         (launch, "replace_supervisor", replace),
-        (starting, "prepare", nothing),
-        (starting, "_complete_master", nothing),
+        (startup, "prepare", nothing),
+        (startup, "_complete_master", nothing),
     ):
         monkeypatch.setattr(module, name, value)
-    await starting.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, wait)
+    await startup.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, wait)
     assert replace.await_count == wait
 
 
@@ -180,14 +181,14 @@ async def test_the_kubelet_of_a_node_that_was_deleted_starts_again(
         (launch, "restart_readers", restart),
         (KubeConfig, "load", lambda _: KubeConfig("https://192.0.2.1")),
         (RestClient, "find", there),
-        (starting, "prepare", nothing),
-        (starting, "_complete_worker", nothing),
+        (startup, "prepare", nothing),
+        (startup, "_complete_worker", nothing),
     ):
         monkeypatch.setattr(module, name, value)
     wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1", role="worker")
     for there.return_value, read in (({}, []), (None, ["kubelet.conf"])):
         nothing.return_value = []
-        await starting.bring_up(wanted, layout, QuickClock(), print, wait=True)
+        await startup.bring_up(wanted, layout, QuickClock(), print, wait=True)
         restart.assert_called_with(layout, read)
 
 
@@ -239,7 +240,7 @@ async def test_a_program_that_does_not_exist_is_noted_and_tried_again(layout: La
 async def test_the_status_appears_when_the_disk_takes_files_again(
     layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("skiff.cluster.supervisor.PUBLISH_AGAIN_SECONDS", 0.05)
+    monkeypatch.setattr("skiff.cluster.supervisor.daemon.PUBLISH_AGAIN_SECONDS", 0.05)
     obstacle = layout.status.with_suffix(".part")
     obstacle.mkdir()
     running = supervisor(layout, Process("server", SLEEP, Probe()))
@@ -337,9 +338,9 @@ async def test_a_start_does_not_keep_the_command_lines_of_an_interrupted_command
     found, nothing = list[str](), AsyncMock(return_value=[])
     monkeypatch.setattr(launch, "start_supervisor", lambda _: found.append(layout.held_back.read_text()))
     monkeypatch.setattr(launch, "taken_ports", lambda _: None)
-    monkeypatch.setattr(starting, "prepare", nothing)
-    monkeypatch.setattr(starting, "_complete_master", nothing)
-    await starting.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, True)
+    monkeypatch.setattr(startup, "prepare", nothing)
+    monkeypatch.setattr(startup, "_complete_master", nothing)
+    await startup.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, True)
     assert found == ["{}"]
 
 
@@ -372,9 +373,10 @@ def test_a_second_request_to_hand_over_does_not_end_the_next_supervisor_while_it
     status.note(layout.next_supervisor, [sys.executable, "-c", "import signal; signal.raise_signal(signal.SIGHUP)"])
     source = """
 import pathlib, signal, sys
-from skiff.cluster import settings, supervisor
+from skiff.cluster.config import settings
+from skiff.cluster.supervisor import daemon
 signal.signal(signal.SIGHUP, print)
-supervisor.execute_next(settings.Layout.of(pathlib.Path(sys.argv[1])))
+daemon.execute_next(settings.Layout.of(pathlib.Path(sys.argv[1])))
 sys.exit("it has not begun")
 """
     assert subprocess.run([sys.executable, "-c", source, layout.state], check=False).returncode == 0
@@ -391,12 +393,12 @@ async def test_services_get_their_new_certificates_also_after_an_interrupted_sta
         (launch, "supervisor_pid", lambda _: 1),
         (launch, "changed", lambda *_: []),
         (launch, "restart_readers", restart),
-        (starting, "prepare", AsyncMock(side_effect=[["scheduler.conf"], [], []])),
-        (starting, "_complete_master", AsyncMock()),
+        (startup, "prepare", AsyncMock(side_effect=[["scheduler.conf"], [], []])),
+        (startup, "_complete_master", AsyncMock()),
     ):
         monkeypatch.setattr(module, name, value)
     for _ in range(3):
         with suppress(InterruptedError):
             wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1")
-            await starting.bring_up(wanted, layout, QuickClock(), print, wait=False)
+            await startup.bring_up(wanted, layout, QuickClock(), print, wait=False)
     assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]

@@ -12,8 +12,8 @@ import pytest
 
 from component_base import mount_table
 from component_base.processes import birth
-from skiff.cluster import teardown
-from skiff.cluster.settings import Layout
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.phases import teardown
 
 
 def test_cgroups_of_our_pods_go_and_those_of_others_stay(tmp_path: Path) -> None:
@@ -97,7 +97,7 @@ def test_rules_for_our_pods_go_and_those_of_others_stay(network: list[str]) -> N
     before = iptables("-S"), iptables("-t", "nat", "-S")
     python("import asyncio; from kubelet.node import network; asyncio.run(network.allow_forwarding(['10.244.0.0/16']))")
     assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 2
-    python("from skiff.cluster import teardown; teardown.remove_host_ports(); teardown.remove_network()")
+    python("from skiff.cluster.phases import teardown; teardown.remove_host_ports(); teardown.remove_network()")
     assert iptables("-S") == before[0]
     assert iptables("-t", "nat", "-S") == "".join(
         line for line in before[1].splitlines(keepends=True) if "skiff" not in line

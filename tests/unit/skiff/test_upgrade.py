@@ -13,9 +13,10 @@ from unittest.mock import AsyncMock
 import pytest
 
 from component_base.clock import SystemClock
-from skiff.cluster import launch, settings, status
-from skiff.cluster.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.upgrade import RefusedError, Upgrade
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.phases.upgrade import RefusedError, Upgrade
+from skiff.cluster.supervisor import launch, status
 from tests.unit.skiff import small_supervisor
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -74,7 +75,7 @@ async def test_services_change_one_after_the_other_and_the_shim_last(layout: Lay
 
 
 async def test_all_go_back_if_one_does_not_get_ready(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.cluster.upgrade.MAX_DEATHS", 1)
+    monkeypatch.setattr("skiff.cluster.phases.upgrade.MAX_DEATHS", 1)
     plan(layout, "2", agent=service("2", "exit('it cannot start')"))
     said: list[str] = []
 

@@ -12,9 +12,12 @@ from click.testing import CliRunner
 
 from component_base.clock import SystemClock
 from skiff.__main__ import root
-from skiff.cluster import host, leaders, settings, status
-from skiff.cluster.leaders import Leader
-from skiff.cluster.settings import ClusterSettings, Layout
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.host import preflight
+from skiff.cluster.membership import leaders
+from skiff.cluster.membership.leaders import Leader
+from skiff.cluster.supervisor import status
 from skiff.ctl.__main__ import root as ctl
 
 
@@ -109,7 +112,7 @@ def test_a_stopped_master_shows_only_leaders_elsewhere(
 def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "/nowhere")
     with pytest.raises(settings.SettingsError, match=r"missing on this host: nft, ip; .* nftables$"):
-        host.need_tools(pods=False)
+        preflight.need_tools(pods=False)
 
 
 def test_status_says_what_is_wrong_with_the_store() -> None:

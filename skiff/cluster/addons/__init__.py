@@ -1,0 +1,1 @@
+"""API objects that every cluster starts with: RBAC, the DNS Service, classes and CRDs."""

@@ -1,0 +1,115 @@
+"""The first objects of a cluster: the DNS Service, roles for our own services, rules for joining, published
+information, classes, and the metrics API.
+
+`skiff up` applies them each time as the admin: it creates missing objects, updates ours, and keeps what users have
+added. Names are upstream's if upstream has such an object.
+"""
+
+import base64
+from pathlib import Path
+from string import Template
+
+from apimachinery import Obj
+from kubeclient.agreements.node_folders import STORAGE_CLASS
+from kubeclient.agreements.routes import INGRESS_CONTROLLER
+from kubeclient.agreements.volumes import DEFAULT_CLASS
+from skiff.cluster.config.settings import ClusterSettings
+
+KUBELET_CLIENT = "kube-apiserver-kubelet-client"
+#: The user and group as which a node's proxy and DNS server read the cluster: `system:node-agent:NODE`.
+NODE_AGENT_PREFIX, NODE_AGENTS = "system:node-agent:", "system:node-agents"
+BOOTSTRAPPERS = "system:bootstrappers:skiff:default-node-token"
+CLUSTER_INFO, CLUSTER_SETTINGS = "cluster-info", "skiff-settings"
+#: In the cluster's settings: `skiff up` adds the default classes only once, and each release of the Gateway API.
+CLASS_ADDED, INGRESS_CLASS_ADDED, GATEWAY_API_ADDED = "storageClassAdded", "ingressClassAdded", "gatewayApiAdded"
+#: The authority for the certificates of kubelets, schedulers and controller managers, for those who read their metrics.
+KUBELET_SERVING_CA = "kubelet-serving-ca"
+METRICS_SERVICE = "resource-metrics"
+INGRESS_CLASSES, INGRESS_CLASS = "/apis/networking.k8s.io/v1/ingressclasses", "skiff"
+DEFAULT_INGRESS_CLASS = "ingressclass.kubernetes.io/is-default-class"
+MANAGED_BY = "app.kubernetes.io/managed-by"
+LABELS = {"kubernetes.io/cluster-service": "true", MANAGED_BY: "skiff"}
+
+
+def objects(settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server: str) -> list[tuple[str, Obj]]:
+    """(collection path, object) in the order of creation."""
+    ports = {"dns_ip": settings.dns_ip, "dns": settings.ports.dns, "dns_metrics": settings.ports.dns_metrics}
+    return [
+        *part("dns", **ports),
+        *part("nodes"),
+        *(part("classic") if settings.classic_tokens else ()),
+        ("/api/v1/namespaces/kube-public/configmaps", cluster_info(ca_pem, server)),
+        ("/api/v1/namespaces/kube-system/configmaps", cluster_settings(settings)),
+        ("/api/v1/namespaces/kube-system/configmaps", config_map(KUBELET_SERVING_CA, {"ca.crt": kubelet_ca_pem})),
+        *part("metrics"),
+        *(scraped(settings) if settings.metrics == "pods" else ()),
+        *part("ingress"),
+    ]
+
+
+def scraped(settings: ClusterSettings) -> list[tuple[str, Obj]]:
+    """Where Prometheus finds the services' metrics, for `skiff up --metrics=pods`."""
+    ports = settings.ports
+    return part("scraped", scheduler=ports.scheduler, controllers=ports.controller_manager, proxy=ports.proxy_metrics)
+
+
+def part(name: str, **values: object) -> list[tuple[str, Obj]]:
+    """The objects of a part of `objects.yaml` with the collection of each."""
+    import yaml  # few commands need it
+
+    text = Template(Path(__file__).with_name("objects.yaml").read_text()).safe_substitute(values)
+    found = []
+    for body in yaml.safe_load(text)[name]:
+        body["metadata"]["labels"] = LABELS | body["metadata"].get("labels", {})
+        namespace, version = body["metadata"].get("namespace"), body["apiVersion"]
+        place = f"/apis/{version}" if "/" in version else f"/api/{version}"
+        place += f"/namespaces/{namespace}" if namespace else ""
+        found.append((f"{place}/{body['kind'].lower()}s", body))
+    return found
+
+
+def cluster_settings(settings: ClusterSettings) -> Obj:
+    """Settings that a host takes over when it joins."""
+    data = {
+        "serviceCIDR": settings.service_cidr,
+        "podCIDR": settings.pod_cidr,
+        "nodeCIDRMask": str(settings.node_cidr_mask),
+        "clusterDomain": settings.cluster_domain,
+        "loadBalancerPool": ",".join(settings.load_balancer_pool),
+        "classicTokens": str(settings.classic_tokens).lower(),
+        "metrics": settings.metrics,
+    }
+    if settings.history:  # a master without this setting keeps what another one has published
+        data["history"] = f"{settings.history:g}"
+    return config_map(CLUSTER_SETTINGS, data)
+
+
+def storage_class(*, default: bool) -> Obj:
+    """A volume of this class is a folder on the node to which its first pod is scheduled."""
+    annotations = {DEFAULT_CLASS: "true"} if default else {}
+    metadata = {"name": "standard", "labels": LABELS, "annotations": annotations}
+    return {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": metadata, **STORAGE_CLASS}
+
+
+def ingress_class(present: list[Obj]) -> Obj:
+    """The default, unless one of those that are `present` is."""
+    annotations = [one["metadata"].get("annotations") or {} for one in present]
+    has_default = any(each.get(DEFAULT_INGRESS_CLASS) == "true" for each in annotations)
+    chosen = {} if has_default else {DEFAULT_INGRESS_CLASS: "true"}
+    metadata = {"name": INGRESS_CLASS, "labels": LABELS, "annotations": chosen}
+    return {"metadata": metadata, "spec": {"controller": INGRESS_CONTROLLER}}
+
+
+def config_map(name: str, data: dict[str, str], namespace: str = "kube-system") -> Obj:
+    metadata = {"name": name, "namespace": namespace, "labels": LABELS}
+    return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data}
+
+
+def cluster_info(ca_pem: str, server: str) -> Obj:
+    """A joining node reads this anonymously, and checks it with the CA hash that it was given (kubeadm's format)."""
+    import yaml
+
+    ca = base64.b64encode(ca_pem.encode()).decode()
+    cluster = {"server": server, "certificate-authority-data": ca}
+    kubeconfig = {"apiVersion": "v1", "kind": "Config", "clusters": [{"name": "", "cluster": cluster}]}
+    return config_map(CLUSTER_INFO, {"kubeconfig": yaml.safe_dump(kubeconfig, sort_keys=False)}, "kube-public")

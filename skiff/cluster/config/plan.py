@@ -1,0 +1,309 @@
+"""The processes of a cluster, with their flags and starting order: a pure function of settings and layout.
+
+Flags are upstream's if upstream has them, so readers who know kubeadm's manifests will recognise them. A process starts
+when all processes in its `needs` are ready; readiness is checked as by upstream's probes.
+"""
+
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from component_base.hosts import authority
+from kubeclient.kubeconfig import APISERVERS
+from skiff.cluster.config.settings import ENCRYPTION, OUTSIDE_STORE, ClusterSettings, Layout
+
+#: The authority for each signer. Serving certificates never get the one that all clients trust.
+SIGNERS = {"kubelet-serving": "kubelet-ca", "kubelet-client": "ca", "kube-apiserver-client": "ca"}
+CNI_FOLDERS = (Path("/usr/lib/cni"), Path("/opt/cni/bin"))
+
+
+@dataclass(frozen=True, slots=True)
+class Probe:
+    """The process is ready if `url` answers 200, or `socket` accepts a connection."""
+
+    url: str = ""
+    socket: Path | None = None
+    ca: Path | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Process:
+    name: str
+    argv: tuple[str, ...]
+    probe: Probe
+    needs: tuple[str, ...] = ()
+    stop_seconds: float = 10.0
+
+    @property
+    def takes_extra_flags(self) -> bool:
+        """Only our own services, which all have the same kind of flags."""
+        return self.argv[1:2] == ("-m",)
+
+
+#: Flags with lists whose order counts, or to which nothing can be added: the user's replace ours.
+REPLACED = {"authorization-mode", "cluster-dns", "etcd-servers", "kubelet-preferred-address-types"}
+
+
+def processes(settings: ClusterSettings, layout: Layout) -> list[Process]:
+    """In starting order; stopping uses the reverse order."""
+    found: list[Process] = []
+    if settings.role == "control-plane":
+        found += [] if settings.etcd_servers else [etcd(settings, layout)]
+        found += [apiserver(settings, layout), controller_manager(settings, layout), scheduler(settings, layout)]
+    if settings.pods:
+        found += [containerd(layout)] if settings.container_runtime != "docker" else []
+        found += [cri_shim(settings, layout)] if settings.container_runtime != "containerd" else []
+        found.append(kubelet(settings, layout))
+    # Masters without pods have it, too: webhooks and aggregated APIs are behind Services, on other nodes.
+    found.append(kube_proxy(settings, layout))
+    if settings.pods:
+        found.append(cluster_dns(settings, layout))
+    extra = [(name.partition("."), value) for name, value in settings.extra_config.items()]
+    for place, process in enumerate(found):
+        # At the end, since the last value of a flag counts. Those of other lists are added to ours.
+        given = {flag: value for (service_name, _, flag), value in extra if service_name == process.name}
+        argv = [one for one in process.argv if one[2:].partition("=")[0] not in REPLACED & given.keys()]
+        found[place] = replace(process, argv=(*argv, *(f"--{flag}={value}" for flag, value in given.items())))
+    return found
+
+
+def service(module: str, *flags: str) -> tuple[str, ...]:
+    return (sys.executable, "-m", module, *flags)
+
+
+def _ours(module: str, flags: Sequence[str], probe: Probe, needs: tuple[str, ...]) -> Process:
+    return Process(module, service(module, *flags), probe, needs)
+
+
+def _own_apiserver(settings: ClusterSettings) -> tuple[str, ...]:
+    return ("apiserver",) if settings.role == "control-plane" else ()
+
+
+def etcd(settings: ClusterSettings, layout: Layout) -> Process:
+    pki, ports = layout.pki / "etcd", settings.ports
+    client, peer = settings.url(ports.etcd_client), settings.url(ports.etcd_peer)
+    local = f"unix://{layout.store_socket},https://127.0.0.1:{ports.etcd_client}"
+    founders = {**settings.store_peers, settings.node_name: peer}
+    flags = [
+        f"--name={settings.node_name}",
+        f"--data-dir={layout.etcd}",
+        f"--listen-client-urls={local}" + ("" if settings.node_ip == "127.0.0.1" else f",{client}"),
+        f"--advertise-client-urls={client}",
+        f"--listen-peer-urls={peer}",
+        f"--initial-advertise-peer-urls={peer}",
+        f"--peer-hosts-file={layout.kubeconfigs / APISERVERS}",
+        f"--initial-cluster={','.join(f'{name}={url}' for name, url in founders.items())}",
+        f"--initial-cluster-state={'existing' if settings.store_peers else 'new'}",
+        f"--cert-file={pki / 'server.crt'}",
+        f"--key-file={pki / 'server.key'}",
+        f"--trusted-ca-file={pki / 'ca.crt'}",
+        "--client-cert-auth",
+        f"--peer-cert-file={pki / 'peer.crt'}",
+        f"--peer-key-file={pki / 'peer.key'}",
+        f"--peer-trusted-ca-file={pki / 'ca.crt'}",
+        "--peer-client-cert-auth",
+        "--listen-metrics-urls=http://127.0.0.1:2381",
+        "--patient-prefix=/registry/leases/",
+    ]
+    # Ready once the member may vote: a learner does not answer apiservers.
+    return Process("etcd", service("etcd_raft", *flags), Probe(url="http://127.0.0.1:2381/readyz"))
+
+
+def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
+    pki, ports = layout.pki, settings.ports
+    etcd_servers = settings.etcd_servers or (f"unix://{layout.store_socket}", *settings.store_members)
+    store = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
+    store_ca, store_certificate, store_key = OUTSIDE_STORE if settings.etcd_certificates else store
+    flags = [
+        f"--advertise-address={settings.node_ip}",
+        f"--bind-address={settings.everywhere}",
+        f"--secure-port={ports.apiserver}",
+        f"--etcd-servers={','.join(etcd_servers)}",
+        *([] if settings.etcd_servers else ["--etcd-follow-members"]),
+        f"--etcd-cafile={pki / store_ca}",
+        f"--etcd-certfile={pki / store_certificate}",
+        f"--etcd-keyfile={pki / store_key}",
+        f"--encryption-provider-config={pki / ENCRYPTION}",
+        "--encryption-provider-config-automatic-reload=true",
+        *_certificate(pki / "apiserver"),
+        f"--client-ca-file={pki / 'ca.crt'}",
+        f"--service-cluster-ip-range={settings.service_cidr}",
+        f"--service-account-issuer=https://kubernetes.default.svc.{settings.cluster_domain}",
+        f"--service-account-key-file={pki / 'sa.pub'}",
+        f"--service-account-signing-key-file={pki / 'sa.key'}",
+        f"--kubelet-client-certificate={pki / 'apiserver-kubelet-client.crt'}",
+        f"--kubelet-client-key={pki / 'apiserver-kubelet-client.key'}",
+        f"--kubelet-certificate-authority={pki / 'kubelet-ca.crt'}",
+        "--kubelet-preferred-address-types=InternalIP,ExternalIP,Hostname",
+        f"--requestheader-client-ca-file={pki / 'front-proxy-ca.crt'}",
+        "--requestheader-allowed-names=front-proxy-client",
+        "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+        "--requestheader-group-headers=X-Remote-Group",
+        "--requestheader-username-headers=X-Remote-User",
+        f"--proxy-client-cert-file={pki / 'front-proxy-client.crt'}",
+        f"--proxy-client-key-file={pki / 'front-proxy-client.key'}",
+        f"--log-dir={layout.logs}",
+        *([f"--etcd-compaction-interval={settings.history:g}s"] if settings.history else []),
+        *([] if "apiserver.authorization-config" in settings.extra_config else ["--authorization-mode=Node,RBAC"]),
+        "--allow-privileged=true",
+        "--most-workers=0",
+        "--enable-bootstrap-token-auth=true",
+    ]
+    probe = Probe(url=f"https://127.0.0.1:{ports.apiserver}/readyz", ca=pki / "ca.crt")
+    return _ours("apiserver", flags, probe, needs=() if settings.etcd_servers else ("etcd",))
+
+
+def controller_manager(settings: ClusterSettings, layout: Layout) -> Process:
+    pki, port = layout.pki, settings.ports.controller_manager
+    off = ["-load-balancer-controller"] if "load-balancer" in settings.disabled_addons else []
+    controllers = ["*", "bootstrap-signer-controller", "token-cleaner-controller", *off]
+    flags = [
+        *_led(settings, layout, "controller-manager.conf", port),
+        f"--cluster-cidr={settings.pod_cidr}",
+        f"--service-cluster-ip-range={settings.service_cidr}",
+        f"--node-cidr-mask-size-ipv4={settings.node_cidr_mask}",
+        f"--node-cidr-mask-size-ipv6={settings.node_cidr_mask_ipv6}",
+        "--allocate-node-cidrs=true",
+        "--use-service-account-credentials=true",
+        f"--controllers={','.join(controllers)}",
+        *([f"--load-balancer-pool={','.join(settings.load_balancer_pool)}"] if settings.load_balancer_pool else []),
+        *([] if settings.classic_tokens else ["--classic-tokens=false"]),
+        f"--root-ca-file={pki / 'ca.crt'}",
+        f"--service-account-private-key-file={pki / 'sa.key'}",
+        *(
+            f"--cluster-signing-{signer}-{kind}-file={pki / authority}.{ending}"
+            for signer, authority in SIGNERS.items()
+            for kind, ending in (("cert", "crt"), ("key", "key"))
+        ),
+    ]
+    return _ours("controller_manager", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
+
+
+def scheduler(settings: ClusterSettings, layout: Layout) -> Process:
+    port = settings.ports.scheduler
+    flags = _led(settings, layout, "scheduler.conf", port)
+    return _ours("scheduler", flags, Probe(url=f"https://127.0.0.1:{port}/healthz"), needs=("apiserver",))
+
+
+def _led(settings: ClusterSettings, layout: Layout, file: str, port: int) -> tuple[str, ...]:
+    """The flags of services that have a leader. There is only one of each on a host, so a restarted service takes over
+    its own Lease at once. Renewing it less often than upstream saves an idle store fsyncs.
+    """
+    kubeconfig, certificate = layout.kubeconfigs / file, _certificate(layout.pki / "kubelet-server")
+    return (
+        f"--kubeconfig={kubeconfig}",
+        f"--authentication-kubeconfig={kubeconfig}",
+        f"--authorization-kubeconfig={kubeconfig}",
+        f"--secure-port={port}",
+        f"--bind-address={settings.everywhere if settings.metrics == 'pods' else '127.0.0.1'}",
+        *(certificate if settings.metrics == "pods" else ()),
+        f"--leader-elect-identity={settings.node_name}",
+        "--leader-elect-retry-period=5s",
+    )
+
+
+def _certificate(files: Path) -> tuple[str, str]:
+    return f"--tls-cert-file={files}.crt", f"--tls-private-key-file={files}.key"
+
+
+def containerd(layout: Layout) -> Process:
+    argv = ("containerd", "--config", str(layout.containerd_config))
+    return Process("containerd", argv, Probe(socket=layout.containerd_socket))
+
+
+def cri_shim(settings: ClusterSettings, layout: Layout) -> Process:
+    on_docker = settings.container_runtime == "docker"
+    mirrors = ",".join(f"{registry}={url}" for registry, url in sorted(settings.registry_mirrors.items()))
+    flags = [
+        f"--listen=unix://{layout.cri_socket}",
+        f"--docker=unix://{settings.docker_socket}" if on_docker else f"--containerd=unix://{layout.containerd_socket}",
+        f"--root={layout.shim}",
+        f"--state={layout.run / 'cri-shim'}",
+        f"--cni-conf-dir={layout.cni_configuration}",
+        f"--cni-bin-dir={cni_folder()}",
+        *([f"--registry-mirrors={mirrors}"] if mirrors else []),
+        f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
+        f"--kubelet-certificate-authority={layout.pki / 'kubelet-ca.crt'}",
+        f"--hostname-override={settings.node_name}",
+    ]
+    return _ours("cri_shim", flags, Probe(socket=layout.cri_socket), needs=() if on_docker else ("containerd",))
+
+
+def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
+    runtime, socket = "cri_shim", layout.cri_socket
+    if settings.container_runtime == "containerd":
+        runtime, socket = "containerd", layout.containerd_socket
+    bootstrap = layout.kubeconfigs / "bootstrap-kubelet.conf"
+    labels = ",".join(f"{key}={value}" for key, value in settings.node_labels.items())
+    flags = [
+        f"--kubeconfig={layout.kubeconfigs / 'kubelet.conf'}",
+        f"--hostname-override={settings.node_name}",
+        f"--node-ip={','.join(settings.node_ips)}",
+        f"--address={settings.everywhere}",
+        f"--port={settings.ports.kubelet}",
+        f"--container-runtime-endpoint=unix://{socket}",
+        f"--root-dir={layout.kubelet}",
+        f"--cert-dir={layout.kubelet / 'pki'}",
+        f"--client-ca-file={layout.pki / 'ca.crt'}",
+        f"--cluster-dns={settings.dns_ip}",
+        f"--cluster-domain={settings.cluster_domain}",
+        f"--cluster-cidr={settings.pod_cidr}",
+        f"--cni-conf-dir={layout.cni_configuration}",
+        f"--network-policy-socket={layout.policy_socket}",
+        f"--pod-log-dir={layout.logs / 'pods'}",
+        "--fail-swap-on=false",
+    ]
+    if settings.role == "worker":
+        flags += [f"--bootstrap-kubeconfig={bootstrap}", "--rotate-server-certificates=true"]
+    else:
+        flags += _certificate(layout.pki / "kubelet-server")
+        if "controller_manager.node-monitor-grace-period" not in settings.extra_config:
+            # Renewed four times within it: twice in the 50 seconds after which a silent node is given up. On a host
+            # that is the only one, this halves what an idle cluster writes to the disk.
+            flags.append("--node-lease-duration-seconds=80")
+    if labels:
+        flags.append(f"--node-labels={labels}")
+    probe = Probe(url="http://127.0.0.1:10248/healthz")
+    return _ours("kubelet", flags, probe, needs=(runtime, *_own_apiserver(settings)))
+
+
+def kube_proxy(settings: ClusterSettings, layout: Layout) -> Process:
+    port, serving = settings.ports.proxy_metrics, layout.pki / "kubelet-server"
+    if settings.role == "worker":
+        serving = layout.kubelet / "pki" / "kubelet"
+    secure = (f"--secure-metrics-address={authority(settings.node_ip, port)}", *_certificate(serving))
+    flags = [
+        f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
+        f"--hostname-override={settings.node_name}",
+        f"--cluster-cidr={settings.pod_cidr}",
+        # Each transaction only contains changes, so there is no need to collect them for a second.
+        "--nftables-min-sync-period=200ms",
+        f"--network-policy-socket={layout.policy_socket}",
+        f"--apiservers-file={layout.kubeconfigs / APISERVERS}",
+        f"--metrics-bind-address=127.0.0.1:{port}",
+        *(secure if settings.metrics == "pods" else ()),
+        f"--healthz-bind-address={authority(settings.everywhere, settings.ports.proxy_health)}",
+        *([f"--http-proxy-dir={layout.http_proxy}"] if settings.pods else []),
+    ]
+    probe = Probe(url=f"http://127.0.0.1:{settings.ports.proxy_health}/livez")
+    return _ours("kube_proxy", flags, probe, needs=_own_apiserver(settings))
+
+
+def cluster_dns(settings: ClusterSettings, layout: Layout) -> Process:
+    metrics = authority(settings.node_ip, settings.ports.dns_metrics)
+    flags = [
+        f"--kubeconfig={layout.kubeconfigs / 'cluster-dns.conf'}",
+        f"--bind-address={settings.node_ip}",
+        f"--port={settings.ports.dns}",
+        f"--cluster-domain={settings.cluster_domain}",
+        f"--cluster-cidr={settings.pod_cidr}",
+        f"--service-address={settings.dns_ip}",
+        f"--metrics-bind-address={metrics}",
+    ]
+    return _ours("cluster_dns", flags, Probe(url=f"http://{metrics}/ready"), needs=_own_apiserver(settings))
+
+
+def cni_folder() -> Path:
+    """Debian's folder, or that of upstream's packages."""
+    return next((folder for folder in CNI_FOLDERS if (folder / "bridge").exists()), CNI_FOLDERS[0])

@@ -1,0 +1,268 @@
+"""What skiff knows of the cluster on this host: where its files are, and its settings.
+
+skiff uses no paths but those of `Layout`, and never removes anything else. `skiff up` or `skiff join` writes the
+settings, and all other commands read them. A later `skiff up` with other flags changes them if possible; otherwise it
+refuses and names the flag.
+"""
+
+import ipaddress
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+
+from apimachinery.names import dns1123_subdomain
+from component_base.hosts import authority
+from kinds.networking.service_ranges import Network
+from kubeclient.agreements.load_balancers import Pool
+from skiff.cluster.config.schedule import Backups
+
+DEFAULT_STATE = Path("/var/lib/skiff")
+#: The kernel limits unix socket paths to 107 bytes, and the longest name below `run` takes 60.
+MAX_RUN_PATH = 47
+#: Below `pki`: authority, certificate and key for a store outside the cluster.
+OUTSIDE_STORE = ("outside-etcd/ca.crt", "outside-etcd/client.crt", "outside-etcd/client.key")
+
+#: Below `pki`: with which keys apiservers encrypt Secrets.
+ENCRYPTION = "encryption.yaml"
+
+
+class Layout:
+    """`state` survives restarts, `run` contains sockets and pid files, `logs` has one file per service."""
+
+    def __init__(self, state: Path, run: Path, logs: Path) -> None:
+        self.state, self.run, self.logs = state, run, logs
+        #: Links to the pods' logs, in the folders where their collectors look. Other clusters on this host have none.
+        self.log_links = () if logs.is_relative_to(state) else (logs.parent / "pods", logs.parent / "containers")
+        self.settings = state / "cluster.json"
+        self.pki = state / "pki"
+        self.kubeconfigs = state / "kubeconfig"
+        self.admin_kubeconfig = self.kubeconfigs / "admin.conf"
+        #: Here until services have been told of new kubeconfigs.
+        self.renewal = self.kubeconfigs / "renewal.part"
+        self.etcd = state / "etcd"
+        self.kubelet = state / "kubelet"
+        self.containerd_root = state / "containerd"
+        self.containerd_state = run / "containerd"
+        self.containerd_config = state / "containerd.toml"
+        self.containerd_socket = run / "containerd.sock"
+        self.cri_socket = run / "cri.sock"
+        self.store_socket = run / "etcd.sock"
+        #: Where the kubelet announces new pods to the proxy.
+        self.policy_socket = run / "network-policies.sock"
+        self.cni_configuration = state / "cni"
+        self.shim = state / "cri-shim"
+        #: Layers of `skiff image build`.
+        self.builds, self.builds_run = state / "builds", run / "builds"
+        self.http_proxy = run / "http"
+        self.status = run / "status.json"
+        #: For the next supervisor: the command lines of services that it is not to change, and its own.
+        self.held_back, self.next_supervisor = run / "held-back.json", run / "next-supervisor.json"
+        self.supervisor_pid = run / "supervisor.pid"
+        #: Here until a restore has ended.
+        self.unfinished = state / "restore.part"
+
+    @classmethod
+    def of(cls, state_dir: Path) -> "Layout":
+        """For the default state folder, sockets and logs go to Linux' usual places; for others, into the state
+        folder.
+        """
+        state = state_dir.absolute()
+        if state == DEFAULT_STATE:
+            return cls(state, Path("/run/skiff"), Path("/var/log/skiff"))
+        return cls(state, state / "run", state / "log")
+
+    @property
+    def parts(self) -> tuple[Path, ...]:
+        """All files and folders of skiff. The settings are the last, so that an interrupted removal can be repeated."""
+        first = self.pki, self.kubeconfigs, self.etcd, self.kubelet, self.containerd_root, self.containerd_config
+        others = self.cni_configuration, self.shim, self.builds, self.unfinished, self.run, self.logs
+        return *first, *others, self.settings
+
+    def log_of(self, service: str) -> Path:
+        return self.logs / f"{service}.log"
+
+
+Role = Literal["control-plane", "worker"]
+
+#: For error messages that suggest this command: they must say what it deletes.
+PURGE = "`skiff delete`, which deletes this host's data,"
+
+
+class SettingsError(Exception):
+    """The text is one sentence for the user that names the flag or file."""
+
+
+class Ports(msgspec.Struct, frozen=True, kw_only=True):
+    etcd_client: int = 2379
+    etcd_peer: int = 2380
+    apiserver: int = 6443
+    kubelet: int = 10250
+    proxy_metrics: int = 10249
+    proxy_health: int = 10256
+    controller_manager: int = 10257
+    scheduler: int = 10259
+    dns: int = 10053
+    dns_metrics: int = 9153
+
+
+class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
+    node_name: str
+    node_ip: str = ""
+    second_ip: str = ""  # this host's address of the cluster's second IP family, if it has two
+    role: Role = "control-plane"
+    server: str = ""  # URL of the apiserver as clients of this host reach it
+    service_cidr: str = "10.96.0.0/16"  # or two ranges, one of each IP family; the first one's counts for `node_ip`
+    pod_cidr: str = "10.244.0.0/16"  # the same
+    node_cidr_mask: int = 24  # of IPv4
+    cluster_domain: str = "cluster.local"
+    ports: Ports = Ports()
+    extra_names: tuple[str, ...] = ()  # further names and addresses in the apiserver's certificate
+    etcd_servers: tuple[str, ...] = ()  # an outside store; empty: our own on this host
+    etcd_certificates: bool = False  # whether that store has certificates of its own; see `pki/external_etcd.py`
+    store_peers: Mapping[str, str] = {}  # the store's members when this host's member joined them: name -> peer URL
+    store_members: tuple[str, ...] = ()  # client URLs of those members
+    container_runtime: Literal["shim", "containerd", "docker"] = "shim"
+    docker_socket: str = "/run/docker.sock"
+    pods: bool = True  # whether this host is a node; a master may be none, then it needs no containers
+    node_labels: Mapping[str, str] = {}
+    registry_mirrors: Mapping[str, str] = {}  # base URL asked in the place of a registry, by its host
+    load_balancer_pool: tuple[str, ...] = ()  # addresses for Services of type LoadBalancer; empty: those of the nodes
+    disabled_addons: tuple[str, ...] = ()  # see `skiff addons`
+    history: float = 0  # seconds of past states that the store keeps at least; 0: the apiserver's default, five minutes
+    classic_tokens: bool = True  # whether accounts `default` have everlasting tokens, and that of kube-system may read
+    metrics: Literal["host", "pods"] = "host"  # from where those of scheduler, controller manager and proxy can be read
+    extra_config: Mapping[str, str] = {}  # further flags of services: `SERVICE.FLAG` -> value
+    backups: Backups | None = None  # made at regular times by this host
+
+    @property
+    def dns_ip(self) -> str:
+        """The tenth address of the Service range, as in kubeadm."""
+        return str(ranges(self.service_cidr)[0][10])
+
+    @property
+    def kubernetes_ip(self) -> str:
+        """The first address of the Service range, which Service default/kubernetes has."""
+        return str(ranges(self.service_cidr)[0][1])
+
+    @property
+    def node_ips(self) -> tuple[str, ...]:
+        return (self.node_ip, self.second_ip) if self.second_ip else (self.node_ip,)
+
+    @property
+    def versions(self) -> tuple[int, ...]:
+        """IP versions of the pods' addresses, the main one first."""
+        return tuple(network.version for network in ranges(self.pod_cidr))
+
+    @property
+    def everywhere(self) -> str:
+        """What services listen on that others reach by any address of this host."""
+        return "::" if 6 in self.versions else "0.0.0.0"
+
+    @property
+    def node_cidr_mask_ipv6(self) -> int:
+        """Upstream's /64 if the range is that large, otherwise parts for 256 nodes."""
+        return max(64, *(one.prefixlen + 8 for one in ranges(self.pod_cidr) if one.version == 6), 0)
+
+    def url(self, port: int) -> str:
+        return f"https://{authority(self.node_ip, port)}"
+
+
+def ranges(cidrs: str) -> list[Network]:
+    """Raises ValueError."""
+    return [ipaddress.ip_network(cidr.strip()) for cidr in cidrs.split(",")]
+
+
+#: These cannot change in an existing cluster, since certificates and objects contain them; see `merge` for ranges.
+FIXED = "node_name", "role", "service_cidr", "pod_cidr", "node_cidr_mask", "cluster_domain", "container_runtime", "pods"
+
+
+def validate(settings: ClusterSettings) -> ClusterSettings:
+    """Raises SettingsError for values that would cause a less clear error later."""
+    found = []
+    for flag, cidrs in (("--service-cidr", settings.service_cidr), ("--pod-cidr", settings.pod_cidr)):
+        try:
+            found.append(ranges(cidrs))
+        except ValueError as error:
+            raise SettingsError(f"{flag}: {error}") from error
+        if len({network.version for network in found[-1]}) < len(found[-1]):
+            raise SettingsError(f"{flag}: {cidrs} has more than one range of an IP family")
+    services, pods = found
+    if [one.version for one in services] != [one.version for one in pods][: len(services)]:
+        example = "--service-cidr=10.96.0.0/16,fd00:10:96::/112 --pod-cidr=10.244.0.0/16,fd00:10:244::/56"
+        raise SettingsError(f"--pod-cidr: give ranges of the same IP families as for Services, such as {example}")
+    for one, other in zip(services, pods, strict=False):
+        if one.overlaps(other):
+            raise SettingsError(f"--service-cidr: {one} overlaps --pod-cidr {other}")
+        if one.num_addresses < 16:
+            raise SettingsError(
+                f"--service-cidr: {one} has too few addresses; use a /{one.max_prefixlen - 4} or larger"
+            )
+        if one.version == 6 and one.prefixlen < 64:
+            raise SettingsError(f"--service-cidr: {one} is larger than the apiserver can use; use a /64 or smaller")
+    for one in pods:
+        mask, longest = (settings.node_cidr_mask, 30) if one.version == 4 else (settings.node_cidr_mask_ipv6, 120)
+        if not one.prefixlen <= mask <= longest:
+            raise SettingsError(f"--pod-cidr: {one} cannot be cut into a /{mask} for each node")
+    try:
+        Pool(settings.load_balancer_pool)
+    except ValueError as error:
+        raise SettingsError(f"--load-balancer-pool: {error}") from error
+    check_mirrors(settings.registry_mirrors)
+    if settings.registry_mirrors and settings.container_runtime == "docker":
+        raise SettingsError('--registry-mirror: Docker has "registry-mirrors" in /etc/docker/daemon.json instead')
+    if settings.registry_mirrors and settings.container_runtime != "shim":
+        raise SettingsError("--registry-mirror: containerd's own plugin reads its hosts.toml instead; see its docs")
+    if wrong := dns1123_subdomain(settings.node_name):
+        raise SettingsError(f"--node-name: {settings.node_name!r}: {wrong[0]}")
+    return settings
+
+
+def check_mirrors(mirrors: Mapping[str, str]) -> None:
+    for registry, url in mirrors.items():
+        if not registry or "/" in registry or not url.startswith(("http://", "https://")):
+            given = f"{registry}={url}".rstrip("=")
+            raise SettingsError(f"--registry-mirror: {given!r} is not like docker.io=https://mirror.example:5000")
+
+
+def merge(existing: ClusterSettings | None, wanted: ClusterSettings, given: frozenset[str]) -> ClusterSettings:
+    """The stored settings, changed by the flags in `given`."""
+    if existing is None:
+        return validate(wanted)
+    changes = {}
+    for name in given:
+        old, new = getattr(existing, name), getattr(wanted, name)
+        if name in FIXED and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
+            flag = "--" + name.replace("_", "-")
+            raise SettingsError(f"{flag}: this cluster has {old}; {PURGE} must come first to make one with {new}")
+        if name == "registry_mirrors":
+            # Mirrors of other registries stay. An empty URL removes the mirror that a registry has.
+            new = {registry: url for registry, url in {**old, **new}.items() if url or registry not in old}
+        changes[name] = new
+    return validate(msgspec.structs.replace(existing, **changes))
+
+
+def load(path: Path) -> ClusterSettings | None:
+    """The stored settings, None if there is no cluster."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=ClusterSettings)
+    except FileNotFoundError:
+        return None
+    except msgspec.MsgspecError as error:
+        raise SettingsError(
+            f"{path} is not readable as cluster settings: {error}; put back a copy, for example from a backup"
+        ) from error
+
+
+def of(layout: Layout) -> ClusterSettings:
+    """Raises SettingsError if there is no cluster."""
+    if (found := load(layout.settings)) is None:
+        raise SettingsError(f"there is no cluster in {layout.state}; `skiff up` makes one")
+    return found
+
+
+def save(path: Path, settings: ClusterSettings) -> None:
+    from component_base.pki import write_file  # late: most commands only read
+
+    write_file(path, msgspec.json.format(msgspec.json.encode(settings), indent=2) + b"\n", 0o644)

@@ -1,0 +1,1 @@
+"""The host: preflight checks, directories, mounts, addresses and the systemd unit."""

@@ -1,0 +1,77 @@
+"""Files a node needs before its services start: folders with the right modes, containerd's configuration."""
+
+import contextlib
+import os
+import shutil
+from pathlib import Path
+
+from cri_shim.entry import containerd_config
+from skiff.cluster.config import plan
+from skiff.cluster.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout, SettingsError
+
+#: Free disk space without which the store and the logs cannot begin.
+LEAST_BYTES = 16 << 20
+
+
+def prepare(settings: ClusterSettings, layout: Layout) -> None:
+    """Raises SettingsError if a path cannot be used."""
+    if len(str(layout.run)) > MAX_RUN_PATH:
+        raise SettingsError(f"--state-dir: {layout.state} is too long a path for unix sockets; choose a shorter one")
+    for folder, mode in (
+        (layout.state, 0o711),
+        (layout.run, 0o711),
+        (layout.logs, 0o750),
+        (layout.pki, 0o700),
+        (layout.kubeconfigs, 0o700),
+        (layout.cni_configuration, 0o755),
+        (layout.shim, 0o711),
+        (layout.kubelet, 0o755),
+    ):
+        try:
+            folder.mkdir(parents=True, exist_ok=True)
+            folder.chmod(mode)
+        except OSError as error:
+            raise SettingsError(f"{folder} cannot be made: {error.strerror}") from error
+    for link in layout.log_links:
+        (layout.logs / link.name).mkdir(exist_ok=True)
+        with contextlib.suppress(OSError):  # it is there, or another kubelet has a folder of its own
+            link.symlink_to(f"{layout.logs.name}/{link.name}")
+    if shutil.disk_usage(layout.state).free < LEAST_BYTES:
+        raise SettingsError(f"the disk of {layout.state} is full, so no service could start; free some space there")
+    text = containerd_config(
+        root=str(layout.containerd_root),
+        state=str(layout.containerd_state),
+        socket=str(layout.containerd_socket),
+        cri_plugin=settings.container_runtime == "containerd",
+        cni_bin_dir=str(plan.cni_folder()),
+        cni_conf_dir=str(layout.cni_configuration),
+    )
+    layout.containerd_config.write_text(text)
+
+
+def are_left(layout: Layout) -> bool:
+    """Whether the folder has files of skiff without its settings, as after an interrupted removal. In a folder of the
+    user's choice, names like `log` or `etcd` may be anybody's.
+    """
+    certain = (layout.shim, layout.containerd_config, layout.unfinished)
+    return any(part.exists() for part in (layout.parts if layout.state == DEFAULT_STATE else certain))
+
+
+def remove(layout: Layout) -> list[Path]:
+    """Removes our files, and the folder unless others have files there. Returns what could not be removed."""
+    left: list[Path] = []
+    for link in layout.log_links:
+        if link.is_symlink() and os.readlink(link) == f"{layout.logs.name}/{link.name}":
+            link.unlink()
+    for part in layout.parts:
+        if left and part == layout.settings:
+            break
+        if part.is_dir() and not part.is_symlink():
+            shutil.rmtree(part, ignore_errors=True)
+        else:
+            part.unlink(missing_ok=True)
+        if part.exists() and any(part.iterdir()):  # an empty folder may be the mount point of a disk or volume
+            left.append(part)
+    with contextlib.suppress(OSError):
+        layout.state.rmdir()
+    return left

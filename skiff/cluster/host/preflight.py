@@ -1,0 +1,189 @@
+"""Properties of the host: name, addresses, tools, kernel settings. Only reads; `doctor` explains the results."""
+
+import ipaddress
+import os
+import shlex
+import shutil
+import socket
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from component_base.hosts import has_address, outward_address
+from kubelet.entry import BRIDGE
+from skiff.cluster.config.plan import CNI_FOLDERS
+from skiff.cluster.config.settings import ClusterSettings, SettingsError
+from skiff.cluster.host import fallback_address
+
+#: tool -> the Debian package that contains it
+TOOLS = {
+    "containerd": "containerd",
+    "containerd-shim-runc-v2": "containerd",
+    "runc": "runc",
+    "nft": "nftables",
+    "ip": "iproute2",
+    "mount": "mount",
+    "haproxy": "haproxy",
+    "CNI plugins": "containernetworking-plugins",
+}
+#: A host without a network still has their addresses. IPv4 addresses are labelled with their device.
+INNER_DEVICES = (BRIDGE, "docker0", fallback_address.LABEL)
+CGROUPS = Path("/sys/fs/cgroup")
+CONTAINER_TOOLS = ("containerd", "containerd-shim-runc-v2", "runc", "mount", "haproxy", "CNI plugins")
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """One line of `skiff doctor`: what was checked, whether it is fine, and what to do if not."""
+
+    subject: str
+    ok: bool
+    detail: str
+    advice: str = ""
+    fatal: bool = True
+
+
+def _needed(pods: bool) -> dict[str, str | None]:
+    """Where each tool is; None if it is missing."""
+    plugins = next((str(folder) for folder in CNI_FOLDERS if (folder / "bridge").exists()), None)
+    tools = [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
+    return {tool: plugins if tool == "CNI plugins" else shutil.which(tool) for tool in tools}
+
+
+def need_tools(pods: bool) -> None:
+    """Raises SettingsError that names what is missing. Without `pods` the host runs no containers, and needs less."""
+    missing = {tool: TOOLS[tool] for tool, path in _needed(pods).items() if path is None}
+    if missing:
+        packages = " ".join(sorted(set(missing.values())))
+        raise SettingsError(
+            f"missing on this host: {', '.join(missing)}; on Debian or Ubuntu: apt-get install {packages}"
+        )
+
+
+def located(wanted: ClusterSettings, given: str = "") -> ClusterSettings:
+    """The settings with an address of this host for each IP family of the cluster: one of those `given`, otherwise the
+    earlier one, otherwise the one towards the outside. Without a network, the earlier one stays. Not for event loops.
+    Raises SettingsError.
+    """
+    left, found = [one.strip() for one in given.split(",") if one.strip()], []
+    for version in wanted.versions:
+        named = next((one for one in left if (":" in one) == (version == 6)), "")
+        left = [one for one in left if one != named]
+        earlier = next((one for one in wanted.node_ips if (":" in one) == (version == 6)), "")
+        is_here = has_address(earlier) and not fallback_address.is_kept(earlier)
+        address = named or ("" if is_here else primary_ip(version, INNER_DEVICES)) or earlier or primary_ip(version)
+        if not address:
+            raise SettingsError(f"--node-ip: {lacks(version)}; give it one or name it here")
+        if address != earlier and not has_address(address):
+            raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` shows those that it has")
+        found.append(str(ipaddress.ip_address(address)))
+    if left:
+        raise SettingsError(f"--node-ip: {left[0]} fits none of the pods' ranges {wanted.pod_cidr} (--pod-cidr)")
+    return msgspec.structs.replace(wanted, node_ip=found[0], second_ip="".join(found[1:]))
+
+
+def has_ipv6() -> bool:
+    switch = Path("/proc/sys/net/ipv6/conf/all/disable_ipv6")
+    return switch.exists() and switch.read_text().strip() == "0"
+
+
+def lacks(version: int) -> str:
+    if version == 6 and not has_ipv6():
+        return "IPv6 is off on this host (sysctl net.ipv6.conf.all.disable_ipv6)"
+    return f"this host has no IPv{version} address but loopback"
+
+
+def primary_ip(version: int = 4, but: Sequence[str] = ()) -> str | None:
+    """The address from which this host reaches others; otherwise the first global one of a device not in `but`."""
+    if found := outward_address(version):
+        return found
+    from pyroute2 import IPRoute  # imported late: rarely needed, and slow to import
+
+    with IPRoute() as route:
+        for message in route.get_addr(family=socket.AF_INET if version == 4 else socket.AF_INET6):
+            address = str(message.get_attr("IFA_ADDRESS"))
+            is_local = address.startswith(("127.", "fe80:")) or address == "::1"
+            if not is_local and message.get_attr("IFA_LABEL") not in but:
+                return address
+    return None
+
+
+def port_owner(address: str, port: int) -> str | None:
+    """None if `port` is free; otherwise a sentence that it is in use."""
+    with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind((address, port))
+        except OSError as error:
+            return f"port {port} on {address} is not free: {error.strerror}"
+    return None
+
+
+def as_root(command: str = "") -> str:
+    """The command to type as root, by default the present one: sudo finds no programs in a virtual environment."""
+    return f"`sudo {program()} {command or shlex.join(sys.argv[1:])}`"
+
+
+def need_root(why: str) -> None:
+    """Raises SettingsError for all other users."""
+    if os.geteuid() != 0:
+        raise SettingsError(f"{why}; run {as_root()}")
+
+
+def program() -> str:
+    """How to call this program, from any folder."""
+    name = sys.argv[0]
+    if name.endswith("__main__.py"):
+        return f"{sys.executable} -m skiff"
+    return os.path.abspath(name) if os.sep in name else name
+
+
+def inspect_host(pods: bool = True) -> list[Finding]:
+    """Without `pods` the host runs no containers."""
+    found = [Finding("root", os.geteuid() == 0, f"running as uid {os.geteuid()}", f"run as root: {as_root('up')}")]
+    for tool, path in _needed(pods).items():
+        found.append(Finding(tool, path is not None, path or "not found", f"apt-get install {TOOLS[tool]}"))
+    address, advice = primary_ip(), "give this host an address, or pass --node-ip"
+    found += [Finding("address", address is not None, address or "no address but loopback", advice)]
+    if (CGROUPS / "cgroup.controllers").exists():
+        have, version = (CGROUPS / "cgroup.controllers").read_text().split(), "v2"
+    else:
+        have, version = [path.name for path in CGROUPS.iterdir()] if CGROUPS.exists() else [], "v1"
+    said, advice = version, ""
+    if lacking := ", ".join(name for name in ("cpu", "memory", "pids") if name not in have):
+        said = f"{version}, without {lacking}: the kernel or its command line withholds them"
+        advice = "on a Raspberry Pi, add `cgroup_enable=memory` to the line in /boot/firmware/cmdline.txt, and boot"
+    elif pods and version == "v1":
+        said = "v1: a container that runs out of memory may lose one process, and go on without it"
+        advice = "boot with `systemd.unified_cgroup_hierarchy=1`"
+    found.append(Finding("cgroups", said == version, said, advice, fatal=bool(lacking)))
+    # Limits that cause confusing errors when they are exhausted, such as `too many open files` from inotify.
+    wanted = {"fs.inotify.max_user_instances": 256, "fs.inotify.max_user_watches": 65536, "fs.file-max": 100000}
+    for name, least in wanted.items():
+        file = Path("/proc/sys", name.replace(".", "/"))
+        value = int(file.read_text()) if file.exists() else None
+        is_enough = value is None or value >= least
+        found.append(Finding(name, is_enough, str(value), f"sysctl -w {name}={least}", fatal=False))
+    gigabytes = shutil.disk_usage("/var/lib").free / 1024**3
+    advice = "free at least 2 GiB"
+    found.append(Finding("disk space at /var/lib", gigabytes > 2, f"{gigabytes:.1f} GiB free", advice, fatal=False))
+    return [*found, *_inspect_options(pods)]
+
+
+def _inspect_options(pods: bool) -> Iterator[Finding]:
+    """What only some pods or clusters need."""
+    from cri_shim.entry import apparmor_profile, has_user_namespaces, runc_features  # late: slow, and rarely needed
+
+    if pods:
+        there = has_user_namespaces(runc_features())
+        said = "pods can have them" if there else "pods with `hostUsers: false` do not start"
+        yield Finding("user namespaces", there, said, "they need runc 1.2 and Linux 6.3, or newer", fatal=False)
+        there = not apparmor_profile.is_enabled() or apparmor_profile.find_parser() is not None
+        said = "fine" if there else "the kernel has it, but containers run without a profile"
+        advice = "apt-get install apparmor; then `skiff down` and `skiff up`"
+        yield Finding("AppArmor", there, said, advice, fatal=False)
+    said = "on" if has_ipv6() else "off: clusters with IPv6 addresses cannot have this host"
+    yield Finding("IPv6", has_ipv6(), said, "sysctl -w net.ipv6.conf.all.disable_ipv6=0", fatal=False)

@@ -1,0 +1,1 @@
+"""How nodes join and leave a cluster: discovery, etcd membership, quorum and version skew."""

@@ -1,0 +1,194 @@
+"""Adds this host's member to the cluster's own store when a master joins, and removes it when the master leaves.
+
+A new member first learns: it receives all data and has no vote. The others do not wait for it, so a join that fails
+half-way does not endanger the cluster. It gets its vote when it has caught up.
+"""
+
+import asyncio
+from urllib.parse import urlsplit
+
+import msgspec
+
+from component_base.clock import Clock
+from component_base.hosts import authority
+from component_base.rpc import ClientTls, Code, RpcError
+from kubeclient.etcd3 import EtcdClient
+from kubeclient.kubeconfig import APISERVERS
+from kubeclient.servers import listed
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+
+PAUSE_SECONDS = 0.2
+CALL_SECONDS = 5.0
+TURN_SECONDS = 90.0
+TOO_MANY, UNHEALTHY = "too many learner members", "unhealthy cluster"
+#: Errors that pass: the new member has not started or not caught up, or the others are electing a leader.
+PASSING = (Code.FAILED_PRECONDITION, Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED, Code.NOT_FOUND)
+
+
+def client_url(settings: ClusterSettings) -> str:
+    return settings.url(settings.ports.etcd_client)
+
+
+def peer_url(settings: ClusterSettings) -> str:
+    return settings.url(settings.ports.etcd_peer)
+
+
+def known_urls(settings: ClusterSettings, layout: Layout) -> tuple[str, ...]:
+    """Our own member's, then those of masters that joined before and after us: each has an apiserver and a member."""
+    hosts = [urlsplit(url).hostname for url in listed(layout.kubeconfigs / APISERVERS)]
+    later = [f"https://{authority(host, settings.ports.etcd_client)}" for host in hosts if host]
+    return tuple(dict.fromkeys([client_url(settings), *settings.store_members, *later]))
+
+
+def client(layout: Layout, endpoints: tuple[str, ...]) -> EtcdClient:
+    """A client with the certificate of this host's apiserver."""
+    pki = layout.pki
+    pair = pki / "apiserver-etcd-client.crt", pki / "apiserver-etcd-client.key"
+    return EtcdClient(endpoints, ClientTls(pki / "etcd" / "ca.crt", *pair), timeout=CALL_SECONDS)
+
+
+async def enrol(settings: ClusterSettings, layout: Layout, endpoints: tuple[str, ...], clock: Clock) -> ClusterSettings:
+    """Add this host's member to the store behind `endpoints`. The settings returned start it there.
+
+    Masters that join at the same time wait for each other: a store has one learner. A join that was cut off may be done
+    again. Raises SettingsError.
+    """
+    own = peer_url(settings)
+    try:
+        async with client(layout, endpoints) as store:
+            if any(one.name == settings.node_name and own not in one.peer_urls for one in await store.members()):
+                raise SettingsError(
+                    f"--node-name: another master is called {settings.node_name}; give this host another name, or run "
+                    f"`skiff node remove {settings.node_name}` on a master if that one is lost"
+                )
+            await _add(store, own, clock)
+            others = [one for one in await store.members() if own not in one.peer_urls]
+    except RpcError as error:
+        raise SettingsError(
+            f"the store at {', '.join(endpoints)} does not take a further member: {_why(error)}"
+        ) from error
+    return msgspec.structs.replace(
+        settings,
+        store_peers={one.name: one.peer_urls[0] for one in others},
+        store_members=tuple(url for one in others for url in one.client_urls),
+    )
+
+
+async def _add(store: EtcdClient, own: str, clock: Clock) -> None:
+    """Tells the store to expect a new member at `own`."""
+    mine = next((one for one in await store.members() if own in one.peer_urls), None)
+    if mine is not None and not mine.name:
+        return  # it was added by a join that was interrupted
+    if mine is not None:
+        # This member may have voted, but its disk is gone, so it must not come back under the same id.
+        await store.remove_member(mine.id)
+    end = clock.monotonic() + TURN_SECONDS
+    while True:
+        try:
+            # One that has just got its vote may not have told its name yet, by which we start beside it.
+            if not all(one.name for one in await store.members()):
+                raise RpcError(Code.FAILED_PRECONDITION, TOO_MANY)
+            await store.add_learner([own])
+            return
+        except RpcError as error:
+            if TOO_MANY not in error.message or clock.monotonic() >= end:
+                raise
+        await clock.sleep(PAUSE_SECONDS)
+
+
+def _why(error: RpcError) -> str:
+    if TOO_MANY in error.message:
+        return "another master has not finished joining; `skiff status` shows which, `skiff node remove` forgets it"
+    if UNHEALTHY in error.message:
+        return "too few of its members answer; `skiff status` on a master shows which"
+    return error.message
+
+
+async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
+    """Returns when this host's member has a vote. Its apiserver waits for that, since learners answer no clients."""
+    own = client(layout, (client_url(settings),))
+    async with own, client(layout, settings.store_members) as others:
+        while True:
+            try:
+                status = await own.status()
+                if not status.isLearner:
+                    return
+                await others.promote(status.header.member_id)
+            except RpcError as error:
+                if error.code not in PASSING:
+                    raise SettingsError(f"this host's member of the store gets no vote: {error.message}") from error
+            await clock.sleep(PAUSE_SECONDS)
+
+
+async def move(earlier: ClusterSettings, settings: ClusterSettings, layout: Layout) -> bool:
+    """Tells the other members this host's new address, before our own member starts. Returns whether they know it; if
+    they do not answer, they may have moved, too. Then the members look for each other
+    (`supervisor/control_plane_discovery.py`).
+
+    A cluster with one member changes its own entry once it runs (`tell_address`).
+    """
+    here = {earlier.node_ip, settings.node_ip}
+    others = tuple(url for url in known_urls(earlier, layout) if urlsplit(url).hostname not in here)
+    if not others:
+        return True
+    try:
+        async with client(layout, others) as store:
+            mine = next((one for one in await store.members() if peer_url(earlier) in one.peer_urls), None)
+            if mine is not None:
+                await store.update_member(mine.id, [peer_url(settings)])
+            return True
+    except RpcError:
+        return False
+
+
+async def tell_address(settings: ClusterSettings, layout: Layout) -> None:
+    """The store may still name this host's old address; masters that join would look there."""
+    try:
+        async with client(layout, (client_url(settings),)) as store:
+            known = await store.members()
+            mine = next((one for one in known if one.name == settings.node_name or len(known) == 1), None)
+            if mine is not None and peer_url(settings) not in mine.peer_urls:
+                await store.update_member(mine.id, [peer_url(settings)])
+    except RpcError as error:
+        raise SettingsError(f"the store does not take this host's address: {error.message}; run this again") from error
+
+
+class StillThereError(Exception):
+    """The member cannot be removed as lost, since it answers."""
+
+
+async def is_silent(layout: Layout, client_urls: tuple[str, ...], seconds: float) -> bool:
+    """Whether the member there does not answer for so long, or has never started and has no addresses."""
+    if not client_urls:
+        return True
+    try:
+        async with client(layout, client_urls) as asked:
+            async with asyncio.timeout(seconds):
+                await asked.status()
+            return False
+    except (RpcError, TimeoutError):
+        return True
+
+
+async def forget(settings: ClusterSettings, layout: Layout, name: str) -> bool:
+    """Remove the member called `name`; False where there is none. Raises RpcError and StillThereError."""
+    async with client(layout, known_urls(settings, layout)) as store:
+        # One that has never started has no name, so its address stands for it.
+        known = {one.name or urlsplit(one.peer_urls[0]).hostname: one for one in await store.members()}
+        if (lost := known.get(name)) is None:
+            return False
+        if not await is_silent(layout, lost.client_urls, CALL_SECONDS):
+            raise StillThereError
+        await store.remove_member(lost.id)
+        return True
+
+
+async def leave(settings: ClusterSettings, layout: Layout) -> bool:
+    """Take this host's member out. False where it is the only one: then the store ends with it. Raises RpcError."""
+    async with client(layout, known_urls(settings, layout)) as store:
+        known = await store.members()
+        mine = next((one for one in known if peer_url(settings) in one.peer_urls), None)
+        if mine is None or len(known) == 1:
+            return False
+        await store.remove_member(mine.id)
+        return True

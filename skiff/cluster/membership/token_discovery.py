@@ -1,0 +1,222 @@
+"""How a host that wants to join comes to know the cluster: first its authority, then its settings.
+
+`discover` reads ConfigMap cluster-info anonymously and checks it twice: the hash from the command line must match the
+authority's key, and the signature, made with the secret part of the token, must match the document (kubeadm's format).
+Nothing secret is sent before both checks have passed. After that, every connection is verified with the authority, and
+`cluster/pki/worker_certificates.py` requests certificates. Each possible refusal is explained in one sentence.
+"""
+
+import base64
+import dataclasses
+import hmac
+import re
+import ssl
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import httpx
+import msgspec
+import yaml
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from apimachinery.conditions import is_true
+from apimachinery.errors import StatusError
+from component_base.clock import Clock
+from component_base.hosts import authority
+from component_base.pki import spki_hash, write_private
+from kubeclient.agreements.bootstrap_tokens import TOKEN
+from kubeclient.agreements.cluster_info import CONTENT, SIGNATURE_PREFIX, signature
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.rest import RestClient
+from skiff.cluster.addons.manifests import CLUSTER_INFO, CLUSTER_SETTINGS
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError, validate
+from skiff.cluster.pki.certificates import AGENT_FILES
+
+DEFAULT_PORT = 6443
+#: controller_manager adds the signature a moment after a token was created.
+SIGNATURE_SECONDS, PAUSE_SECONDS = 10.0, 0.5
+_HASH = re.compile(r"sha256:[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True)
+class Invitation:
+    """The values that `skiff token create` has printed."""
+
+    server: str
+    token: str = field(repr=False)
+    ca_hash: str
+
+
+def server_url(server: str) -> str:
+    """https://HOST:PORT for the value of --server. Raises SettingsError."""
+    url = urlsplit(server if "//" in server else f"https://{server}")
+    try:
+        port = url.port or DEFAULT_PORT
+    except ValueError as error:
+        raise SettingsError(f"--server: {server!r}: {error}") from None
+    if url.scheme != "https" or not url.hostname or url.path.strip("/") or url.query:
+        raise SettingsError(f"--server: {server!r} is not of the form https://HOST:PORT")
+    return f"https://{authority(url.hostname, port)}"
+
+
+def invitation(server: str, token: str, ca_hash: str) -> Invitation:
+    """Raises SettingsError that names the wrong flag."""
+    found = server_url(server)
+    if not TOKEN.fullmatch(token):
+        raise SettingsError("--token: not of the form abcdef.0123456789abcdef; `skiff token create` makes one")
+    if not _HASH.fullmatch(ca_hash):
+        raise SettingsError("--ca-hash: not of the form sha256:<64 hex digits>; `skiff token create` prints it")
+    return Invitation(found, token, ca_hash)
+
+
+async def discover(invited: Invitation, clock: Clock, client: RestClient | None = None) -> bytes:
+    """The PEM of the cluster's authority. Raises SettingsError. `client` must have no credentials."""
+    client = client or RestClient(KubeConfig(invited.server, insecure=True), "skiff", clock)
+    end = clock.monotonic() + SIGNATURE_SECONDS
+    try:
+        while True:
+            found = await client.get(f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}")
+            authority = authority_of(found, invited)
+            if is_signed(found, invited.token):
+                return authority
+            if clock.monotonic() >= end:
+                raise SettingsError(
+                    "--token: cluster-info is not signed with it: it is wrong or has expired, or lacks the usage "
+                    "`signing`; `skiff token create` on the control plane makes a new one"
+                )
+            await clock.sleep(PAUSE_SECONDS)
+    except StatusError as error:
+        raise SettingsError(
+            f"{invited.server} does not show its authority ({error.message}); `skiff up` there publishes it"
+        ) from error
+    except (httpx.TransportError, ValueError) as error:
+        raise SettingsError(
+            f"--server: no apiserver answers at {invited.server} ({error}); check address, port and firewall"
+        ) from error
+    finally:
+        await client.close()
+
+
+def authority_of(config_map: dict[str, Any], invited: Invitation) -> bytes:
+    """The authority whose key has the given hash; all others are ignored."""
+    try:
+        document = yaml.safe_load(config_map["data"][CONTENT])
+        encoded = document["clusters"][0]["cluster"]["certificate-authority-data"]
+        shown = x509.load_pem_x509_certificates(base64.b64decode(encoded, validate=True))
+    except (KeyError, IndexError, TypeError, ValueError, yaml.YAMLError) as error:
+        raise SettingsError(f"what {invited.server} shows as cluster-info names no certificate authority") from error
+    have = {each.public_bytes(Encoding.PEM): spki_hash(each.public_bytes(Encoding.PEM)) for each in shown}
+    vouched = [pem for pem, found in have.items() if hmac.compare_digest(found, invited.ca_hash)]
+    if not vouched:
+        raise SettingsError(
+            f"--ca-hash: the authority of {invited.server} has the hash {next(iter(have.values()))}, not "
+            f"{invited.ca_hash}: another cluster answers there, or somebody in between; nothing was sent to it"
+        )
+    return b"".join(vouched)
+
+
+def is_signed(config_map: dict[str, Any], token: str) -> bool:
+    identifier, _, secret = token.partition(".")
+    data = config_map["data"]
+    wanted = signature(data[CONTENT], identifier, secret)
+    return hmac.compare_digest(str(data.get(SIGNATURE_PREFIX + identifier, "")).encode(), wanted.encode())
+
+
+#: The kubeconfigs of a worker's services.
+FILES = ("kubelet.conf", *AGENT_FILES)
+
+
+async def learn(client: RestClient, invited: Invitation, node_name: str) -> ClusterSettings:
+    """The settings for this worker, after checking that its name is free. Raises SettingsError."""
+    try:
+        found = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
+        taken = await is_ready(client, node_name)
+    except StatusError as error:
+        raise SettingsError(_refused(error, invited)) from error
+    except httpx.TransportError as error:
+        raise SettingsError(_unverified(error, invited)) from error
+    if taken:
+        raise SettingsError(f"--node-name: a node {node_name} is in this cluster and Ready; choose another name")
+    return worker_settings(found.get("data") or {}, invited.server, node_name)
+
+
+def worker_settings(data: dict[str, str], server: str, node_name: str) -> ClusterSettings:
+    try:
+        return validate(
+            ClusterSettings(
+                node_name=node_name,
+                role="worker",
+                server=server,
+                service_cidr=data["serviceCIDR"],
+                pod_cidr=data["podCIDR"],
+                node_cidr_mask=int(data["nodeCIDRMask"]),
+                cluster_domain=data["clusterDomain"],
+                load_balancer_pool=tuple(filter(None, data.get("loadBalancerPool", "").split(","))),
+                history=float(data.get("history", 0)),
+                metrics="pods" if data.get("metrics") == "pods" else "host",
+                classic_tokens=data.get("classicTokens", "true") == "true",
+            )
+        )
+    except (KeyError, ValueError) as error:
+        raise SettingsError(f"ConfigMap kube-system/{CLUSTER_SETTINGS} of {server} lacks {error}") from error
+
+
+async def is_ready(client: RestClient, name: str) -> bool:
+    return is_true(await client.find(f"/api/v1/nodes/{name}") or {}, "Ready")
+
+
+def _refused(error: StatusError, invited: Invitation) -> str:
+    if error.code == 401:
+        return "--token: it is wrong or has expired; `skiff token create` on the control plane makes a new one"
+    if error.code == 403:
+        return f"--token: it does not allow joining ({error.message}); `skiff token create` makes one that does"
+    return f"{invited.server} refused: {error.message}"
+
+
+def _unverified(error: httpx.TransportError, invited: Invitation) -> str:
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
+        cause = cause.__cause__ or cause.__context__
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        host = urlsplit(invited.server).hostname
+        return (
+            f"--server: the certificate of {invited.server} does not hold for it ({cause.verify_message}); "
+            f"`skiff up --apiserver-name {host}` on the control plane adds a name"
+        )
+    return f"--server: {invited.server} stopped answering: {error}"
+
+
+async def follow(wanted: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
+    """For a worker whose control plane has moved to the URL `server`: returns the settings with it.
+
+    Raises SettingsError where another cluster, or none, answers there.
+    """
+    try:
+        own = KubeConfig.load(layout.kubeconfigs / FILES[0])
+    except KubeConfigError as error:
+        raise SettingsError(f"--server: this host has not joined {wanted.server} yet: {error}") from error
+    try:
+        async with RestClient(dataclasses.replace(own, server=server, others=None), "skiff", clock) as client:
+            await client.get(f"/api/v1/nodes/{wanted.node_name}")
+    except (StatusError, httpx.TransportError) as error:
+        raise SettingsError(
+            f"--server: this host belongs to {wanted.server}, and what answers at {server} is not that cluster "
+            f"({error}); {PURGE} makes it leave"
+        ) from error
+    for name in FILES:
+        lead(layout.kubeconfigs / name, server)
+    moved = msgspec.structs.replace(wanted, server=server)
+    settings.save(layout.settings, moved)
+    return moved
+
+
+def lead(kubeconfig: Path, server: str) -> None:
+    """Changes the server's address in the file, and nothing else."""
+    content = yaml.safe_load(kubeconfig.read_text())
+    for entry in content["clusters"]:
+        entry["cluster"]["server"] = server
+    write_private(kubeconfig, yaml.safe_dump(content, sort_keys=False).encode())

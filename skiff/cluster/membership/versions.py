@@ -1,0 +1,82 @@
+"""Which version of skiff each master runs, noted in the cluster so that workers are upgraded after them.
+
+Versions are compared by their sources: a clone may have changed without a new number.
+"""
+
+import hashlib
+import importlib.util
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import httpx
+
+from apimachinery.errors import StatusError
+from kubeclient.kubeconfig import KubeConfig
+from kubeclient.rest import RestClient
+from skiff.cluster.addons.bootstrap_objects import merge
+from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.supervisor import status
+
+PATH = f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}"
+PREFIX = "version."
+PACKAGES = (
+    "component_base", "skiff_pb", "apimachinery", "kinds", "kubeclient", "serving", "apiserver", "scheduler",
+    "controller_manager", "kubelet", "cri_shim", "kube_proxy", "cluster_dns", "etcd_raft", "skiff",
+)  # fmt: skip
+
+
+def own() -> str:
+    """Equal for all installations of the same sources."""
+    sums = sorted(hashlib.sha256(path.read_bytes()).digest() for path in _sources())
+    return hashlib.sha256(b"".join(sums)).hexdigest()[:12]
+
+
+def _sources() -> Iterator[Path]:
+    for name in PACKAGES:
+        found = importlib.util.find_spec(name)
+        folder = Path(found.origin).parent if found is not None and found.origin else None
+        for path in folder.rglob("*.py") if folder else ():
+            if "_packages" not in path.parts or name != "skiff":  # where a wheel has the other packages
+                yield path
+
+
+def of_services(layout: Layout) -> str:
+    """The version that the services here run; "" if they run several, or one that was changed since they started."""
+    changed = max(path.stat().st_mtime for path in _sources())
+    ours = [each for each in status.processes(layout.status) if each.argv[1:2] == ["-m"]]
+    are_new = [each.argv[0] == sys.executable and each.since > changed for each in ours]
+    return own() if ours and all(are_new) else ""
+
+
+async def note(client: RestClient, master: str, version: str) -> None:
+    """Raises StatusError, TransportError."""
+    await merge(client, PATH, {"data": {PREFIX + master: version}})
+
+
+async def forget(client: RestClient, master: str) -> bool:
+    """False if there is no such master. Raises StatusError, TransportError."""
+    if master not in await _noted(client):
+        return False
+    await merge(client, PATH, {"data": {PREFIX + master: None}})
+    return True
+
+
+async def check_masters(wanted: ClusterSettings, layout: Layout) -> None:
+    """Raises SettingsError unless all masters run this version."""
+    try:
+        async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
+            noted = await _noted(client)
+    except (StatusError, httpx.TransportError) as error:
+        raise SettingsError(f"{wanted.server} does not tell which version the masters run: {error}") from error
+    others = sorted(name for name, version in noted.items() if version != own())
+    if others or not noted:
+        who = ", ".join(others) or wanted.server
+        raise SettingsError(f"masters come first, and {who} runs another version than this; run `skiff upgrade` there")
+
+
+async def _noted(client: RestClient) -> dict[str, str]:
+    """Version by master."""
+    data: dict[str, str] = (await client.get(PATH)).get("data") or {}
+    return {key.removeprefix(PREFIX): value for key, value in data.items() if key.startswith(PREFIX)}

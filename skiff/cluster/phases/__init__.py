@@ -1,0 +1,1 @@
+"""The steps of the lifecycle commands: up, join, down, delete and upgrade."""

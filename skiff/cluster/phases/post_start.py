@@ -1,0 +1,118 @@
+"""Completes a cluster whose services run: first objects, images, labels; and waits until its first user can begin."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable
+
+import httpx
+
+from apimachinery.errors import StatusError
+from component_base.clock import Clock
+from component_base.rpc import RpcError
+from cri_shim.entry import DEFAULT_PAUSE_IMAGE, load_into_docker
+from cri_shim.images.built_in import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
+from cri_shim.images.image_store import open_images
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.rest import RestClient
+from skiff.cluster.addons import bootstrap_objects
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.membership import versions
+from skiff.cluster.pki import worker_certificates
+
+NODE_SECONDS = 60.0
+TOKEN_SECONDS = 15.0
+
+#: Prints a line of progress for the user.
+Say = Callable[[str], None]
+#: An event for each service.
+Ready = defaultdict[str, asyncio.Event]
+
+
+async def write_first_objects(
+    wanted: ClusterSettings, layout: Layout, apiserver_is_ready: asyncio.Event, say: Say
+) -> None:
+    await apiserver_is_ready.wait()
+    try:
+        async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+            ca, kubelet_ca = ((layout.pki / name).read_text() for name in ("ca.crt", "kubelet-ca.crt"))
+            created = await bootstrap_objects.apply(client, wanted, ca, kubelet_ca, wanted.server)
+    except (StatusError, httpx.TransportError) as error:
+        raise SettingsError(f"the first objects could not be written: {error}") from error
+    if created:
+        say(f"{created} first objects: roles, Service kube-dns, cluster-info")
+
+
+async def note_version(wanted: ClusterSettings, layout: Layout) -> None:
+    """Notes which version this master runs, for workers that are upgraded later. Raises SettingsError."""
+    version = versions.of_services(layout)
+    if not version:
+        return
+    try:
+        async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+            await versions.note(client, wanted.node_name, version)
+    except (StatusError, httpx.TransportError) as error:
+        raise SettingsError(f"the version of this master could not be noted: {error}; run this again") from error
+
+
+async def renew_worker(wanted: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:
+    """If the control plane does not answer, the worker starts with its present certificates. Raises SettingsError."""
+    bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
+    if worker_certificates.identity_has_ended(layout, clock) and not bootstrap.exists():
+        raise SettingsError(f"the certificate of this node has ended while it was off; {worker_certificates.ANEW}")
+    if not (layout.kubeconfigs / "kubelet.conf").exists():
+        return []
+    try:
+        return await worker_certificates.renew(wanted, layout, clock)
+    except (SettingsError, KubeConfigError):
+        return []
+
+
+async def is_deleted(wanted: ClusterSettings, layout: Layout) -> bool:
+    """Whether somebody has deleted this host's Node. As in upstream, only a kubelet that starts registers it again."""
+    try:
+        async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
+            return await client.find(f"/api/v1/nodes/{wanted.node_name}") is None
+    except (StatusError, httpx.TransportError, KubeConfigError):
+        return False
+
+
+async def wait_for_node(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> None:
+    own = "admin.conf" if wanted.role == "control-plane" else "kubelet.conf"
+    name = wanted.node_name
+    try:
+        async with RestClient(KubeConfig.load(layout.kubeconfigs / own), "skiff") as client:
+            if said := await bootstrap_objects.wait_for_node(client, name, clock, NODE_SECONDS):
+                raise SettingsError(f"node {name} is not Ready: {said}; see `skiff logs kubelet`")
+            if wanted.role == "control-plane":
+                await bootstrap_objects.mark_control_plane(client, name)
+                if wanted.classic_tokens and not await bootstrap_objects.wait_for_token(client, clock, TOKEN_SECONDS):
+                    say("account kube-system/default has no token yet; see `skiff logs controller_manager`")
+    except (StatusError, httpx.TransportError) as error:
+        raise SettingsError(f"node {name} could not be labelled: {error}") from error
+    say(f"node {name} is Ready")
+
+
+async def load_own_images(wanted: ClusterSettings, layout: Layout, ready: Ready, say: Say) -> None:
+    """Loads the toolbox image for samples and tests, unless the host has no static busybox.
+
+    Also loads the pause image for containerd's own CRI plugin, which would try to pull it; the shim builds its own.
+    """
+    await ready["containerd" if wanted.container_runtime == "containerd" else "cri_shim"].wait()
+    try:
+        if wanted.container_runtime == "docker":
+            image = await asyncio.to_thread(toolbox_image)
+            if await load_into_docker(wanted.docker_socket, image):
+                say(f"image {image.name}")
+            return
+        async with open_images(f"unix://{layout.containerd_socket}") as images:
+            known = {tag for image in await images.all() for tag in image.tags}
+            if wanted.container_runtime == "containerd" and DEFAULT_PAUSE_IMAGE not in known:
+                await images.load_pause()
+                say(f"image {DEFAULT_PAUSE_IMAGE}")
+            if TOOLBOX_IMAGE not in known:
+                await images.load_toolbox()
+                say(f"image {TOOLBOX_IMAGE}")
+    except NoBusyboxError as error:
+        say(f"without image skiff.local/toolbox: {error}")
+    except RpcError as error:
+        raise SettingsError(f"the node does not take images: {error.message}") from error

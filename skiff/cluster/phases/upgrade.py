@@ -1,0 +1,126 @@
+"""Changes the services of this host to the version of skiff that runs this, one after the other, and back if one fails.
+
+The supervisor of this version takes over first and starts nothing: all services keep the command lines that are noted
+in `layout.held_back`. Then one after the other is released.
+"""
+
+import os
+import signal
+import sys
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+
+from component_base.clock import Clock
+from skiff.cluster.config.plan import Process
+from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.supervisor import launch, status
+from skiff.cluster.supervisor.status import ProcessStatus
+
+#: Service -> command line.
+Commands = Mapping[str, Sequence[str]]
+#: How long a service may take to get ready, and how often it may end meanwhile.
+READY_SECONDS = 120.0
+MAX_DEATHS = 3
+#: How long it has to stay ready.
+PROOF_SECONDS = 1.0
+LOOK_SECONDS = 0.1
+#: On the way back, a supervisor may take so long to begin: giving up would leave this host between two versions.
+BACK_SECONDS = 600.0
+#: This service is changed last, so that it need not go back because another one fails: an earlier CRI shim may not
+#: know the pods that a later one has made.
+LAST = "cri_shim"
+
+
+class RefusedError(Exception):
+    """The new version has failed, and the earlier one runs again. The argument is the earlier version's Python."""
+
+
+class Upgrade:
+    """`planned` are the services of this version, in their starting order. `LAST` is changed last."""
+
+    def __init__(self, planned: Sequence[Process], layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
+        self._planned = {each.name: each.argv for each in sorted(planned, key=lambda each: each.name == LAST)}
+        self._layout, self._clock, self._say = layout, clock, say
+        self._before: Commands = {p.name: tuple(p.argv) for p in status.processes(layout.status)}
+        # After an interrupted upgrade the supervisor is of this version; the services that are left tell the other.
+        ours = [self._before.get(each.name, each.argv)[0] for each in planned if each.argv[0] == sys.executable]
+        earlier = next((python for python in ours if python != sys.executable), sys.executable)
+        self._supervisor = [earlier, *status.command_line(launch.supervisor_pid(layout))[1:]]
+
+    async def run(self, after: Callable[[str], Awaitable[None]]) -> None:
+        """`after` is called with the name of each changed service, and may raise SettingsError.
+
+        Raises RefusedError, or SettingsError if there was no way back.
+        """
+        waiting = dict(self._before)
+        try:
+            await self._supervise(waiting)
+            for name, command in self._planned.items():
+                # One of ours with the same command line has new code in the same place, or an interrupted upgrade has
+                # not seen it through. containerd comes from Debian, and stays.
+                if command != self._before.get(name) or command[0] == sys.executable:
+                    waiting.pop(name, None)
+                    await self._release(name, waiting)
+                    await after(name)
+                    self._say(f"{name} is changed")
+        except SettingsError as error:
+            # If this version lies where the earlier one was, there is no way back.
+            if all(self._before.get(name, command)[0] == command[0] for name, command in self._planned.items()):
+                raise SettingsError(
+                    f"{error}\nThis version has overwritten the earlier one. Put that back, and run `skiff upgrade`"
+                ) from error
+            self._say(f"{error}\n          going back")
+            await self._go_back(waiting)
+            raise RefusedError(self._supervisor[0]) from error
+        status.note(self._layout.held_back, {})
+
+    async def _supervise(self, waiting: Commands, command: Sequence[str] = (), seconds: float = 0.0) -> None:
+        status.note(self._layout.held_back, waiting)
+        await launch.replace_supervisor(self._layout, self._clock, command, seconds)
+
+    async def _release(self, name: str, waiting: Commands) -> None:
+        """Raises SettingsError when the service does not get ready."""
+        earlier, ended = self._find(name), 0
+        if earlier is not None and tuple(earlier.argv) == tuple(self._planned[name]):
+            ended = earlier.pid
+            if status.is_running(earlier.pid, earlier.argv):
+                os.kill(earlier.pid, signal.SIGTERM)  # it is started again, from the files that are there now
+        else:
+            await self._supervise(waiting)
+        await self._become_ready(name, self._planned[name], ended)
+
+    async def _become_ready(self, name: str, command: Sequence[str], ended: int = 0) -> None:
+        """`ended` is the process id of an earlier one with the same command line."""
+        earlier = self._find(name)
+        deaths = earlier.restarts if earlier is not None and ended else 0
+        end, since = self._clock.monotonic() + READY_SECONDS, None
+        while self._clock.monotonic() < end:
+            found = self._find(name)
+            is_new = found is not None and found.pid != ended and tuple(found.argv) == tuple(command)
+            if found is None or not is_new or found.state != "ready":
+                since = None
+            elif since is None:
+                since = self._clock.monotonic()
+            elif self._clock.monotonic() - since >= PROOF_SECONDS:
+                return
+            if found is not None and found.restarts - deaths > MAX_DEATHS:
+                break
+            await self._clock.sleep(LOOK_SECONDS)
+        raise SettingsError(f"{name} does not get ready; {launch.end_of_log(self._layout, name)}")
+
+    def _find(self, name: str) -> ProcessStatus | None:
+        return next((p for p in status.processes(self._layout.status) if p.name == name), None)
+
+    async def _go_back(self, waiting: dict[str, Sequence[str]]) -> None:
+        """Restores the earlier services, the last changed first. If one does not get ready, the others still return."""
+        for name in reversed(self._planned):
+            if name in self._before and name not in waiting:
+                waiting[name] = self._before[name]
+                await self._supervise(waiting, seconds=BACK_SECONDS)
+                with suppress(SettingsError):
+                    await self._become_ready(name, waiting[name])
+        unknown = [self._find(name) for name in self._planned if name not in self._before]
+        await self._supervise({}, self._supervisor, BACK_SECONDS)
+        for process in unknown:
+            if process is not None and status.is_running(process.pid, process.argv):
+                os.kill(process.pid, signal.SIGTERM)

@@ -1,0 +1,1 @@
+"""Certificate authorities, certificates, kubeconfigs, encryption keys and bootstrap tokens."""

@@ -1,0 +1,122 @@
+"""What a further master needs to be a master: the authorities' keys, the keys that sign tokens and encrypt Secrets,
+where the store is.
+
+`skiff token create --control-plane` encrypts them and stores them in the cluster as a Secret. It prints the key that
+opens them, and a token: only this token may read the Secret. When the token expires, its own Secret is deleted, and the
+garbage collector deletes this one with it. kubeadm's `--certificate-key` works in the same way.
+"""
+
+import base64
+import os
+import re
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from apimachinery import Obj
+from component_base.pki import write_file
+from kubeclient.agreements.bootstrap_tokens import PREFIX as TOKEN_PREFIX
+from skiff.cluster.addons.manifests import LABELS
+from skiff.cluster.config.settings import OUTSIDE_STORE, Layout, SettingsError
+from skiff.cluster.pki import bootstrap_tokens, encryption
+
+DEFAULT_TTL = "2h"
+#: Below `pki`. Everything else there is issued by these, on each master for itself.
+FILES = (
+    *(f"{name}.{ending}" for name in ("ca", "kubelet-ca", "front-proxy-ca", "etcd/ca") for ending in ("crt", "key")),
+    "sa.key",
+    "sa.pub",
+    encryption.FILE,
+)
+PREFIX, KEY = "control-plane-keys-", "sealed"
+NONCE_BYTES = 12
+_KEY = re.compile(r"[0-9a-f]{64}")
+
+
+class SharedKeys(msgspec.Struct, frozen=True, kw_only=True):
+    """`files` maps names in FILES, and those of an outside store, to their text."""
+
+    files: Mapping[str, str]
+    apiserver_port: int
+    etcd_servers: tuple[str, ...] = ()  # an outside store; empty: each master has a member of the cluster's own
+    members: tuple[str, ...] = ()  # client URLs of members of that store
+
+    def __repr__(self) -> str:
+        return f"SharedKeys({', '.join(self.files)})"
+
+
+def read_files(layout: Layout) -> dict[str, str]:
+    """Raises SettingsError where one is missing: then this host cannot make masters."""
+    outside = [name for name in OUTSIDE_STORE if (layout.pki / name).exists()]
+    try:
+        return {name: (layout.pki / name).read_text() for name in (*FILES, *outside)}
+    except OSError as error:
+        raise SettingsError(f"{error.filename} cannot be read: {error.strerror}; `skiff up` makes it") from error
+
+
+def write_files(layout: Layout, keys: SharedKeys) -> None:
+    for name in (*FILES, *OUTSIDE_STORE):
+        if name in keys.files:
+            mode = 0o644 if name.endswith((".crt", ".pub")) else 0o600
+            write_file(layout.pki / name, keys.files[name].encode(), mode)
+
+
+def draw_key() -> str:
+    """64 hex digits, 256 bits."""
+    return os.urandom(32).hex()
+
+
+def seal(keys: SharedKeys, key: str, token_id: str) -> bytes:
+    """AES-256-GCM, bound to the token."""
+    nonce = os.urandom(NONCE_BYTES)
+    return nonce + AESGCM(bytes.fromhex(key)).encrypt(nonce, msgspec.json.encode(keys), token_id.encode())
+
+
+def check_key(key: str) -> None:
+    if not _KEY.fullmatch(key):
+        raise SettingsError(
+            "--certificate-key: not 64 hex digits; `skiff token create --control-plane` on a master prints one"
+        )
+
+
+def unseal(secret: Mapping[str, Any], key: str, token_id: str) -> SharedKeys:
+    """Raises SettingsError."""
+    try:
+        sealed = base64.b64decode(secret["data"][KEY], validate=True)
+        plain = AESGCM(bytes.fromhex(key)).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], token_id.encode())
+        found = msgspec.json.decode(plain, type=SharedKeys)
+    except InvalidTag:
+        raise SettingsError("--certificate-key: it does not open the keys that were stored with this token") from None
+    except (KeyError, ValueError, msgspec.MsgspecError) as error:
+        raise SettingsError(f"Secret {PREFIX}{token_id} holds no keys of a control plane: {error}") from error
+    if lacking := [name for name in FILES if name not in found.files]:
+        raise SettingsError(f"the stored keys lack {lacking[0]}; `skiff token create --control-plane` stores them anew")
+    return found
+
+
+def objects(sealed: bytes, token_id: str, token_uid: str) -> list[tuple[str, Obj]]:
+    """(collection path, object): the Secret, and the right to read it for the token's user alone."""
+    rbac = "rbac.authorization.k8s.io"
+    name = PREFIX + token_id
+    owner = {"apiVersion": "v1", "kind": "Secret", "name": TOKEN_PREFIX + token_id, "uid": token_uid}
+    metadata = {"name": name, "namespace": "kube-system", "labels": LABELS, "ownerReferences": [owner]}
+    rule = {"apiGroups": [""], "resources": ["secrets"], "resourceNames": [name], "verbs": ["get"]}
+    user = {"kind": "User", "name": f"system:bootstrap:{token_id}", "apiGroup": rbac}
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "type": "Opaque"}
+    role = {"apiVersion": f"{rbac}/v1", "kind": "Role", "metadata": metadata, "rules": [rule]}
+    binding = {
+        "apiVersion": f"{rbac}/v1",
+        "kind": "RoleBinding",
+        "metadata": metadata,
+        "roleRef": {"apiGroup": rbac, "kind": "Role", "name": name},
+        "subjects": [user],
+    }
+    collection = f"/apis/{rbac}/v1/namespaces/kube-system"
+    return [
+        (bootstrap_tokens.SECRETS, secret | {"data": {KEY: base64.b64encode(sealed).decode()}}),
+        (f"{collection}/roles", role),
+        (f"{collection}/rolebindings", binding),
+    ]

@@ -1,0 +1,8 @@
+"""Runs the supervisor. Other versions of skiff recognize it by this module name, so the name must not change."""
+
+import sys
+
+from skiff.cluster.supervisor.daemon import main
+
+if __name__ == "__main__":
+    sys.exit(main())

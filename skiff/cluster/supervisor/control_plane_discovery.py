@@ -1,0 +1,203 @@
+"""Finds the masters again when all addresses have changed while the hosts were off.
+
+A host that reaches none of the masters it knows asks its network, and masters answer:
+
+    asks, by UDP broadcast or IPv6 multicast       answers
+    skiff where AUTHORITY [its URL, if a master]   skiff here AUTHORITY URL
+
+AUTHORITY is the hash of the cluster's certificate authority. Anybody can say anything there, so an address is only
+noted when TLS has shown that a master of this cluster is behind it. It goes to the file `apiservers`, which clients and
+our member of the store read when they lose their connections. As long as the masters keep their addresses, nothing is
+sent.
+"""
+
+import asyncio
+import hashlib
+import logging
+import ssl
+from contextlib import suppress
+from functools import partial
+from ipaddress import IPv6Address
+from pathlib import Path
+from typing import cast
+from urllib.parse import urlsplit
+
+from component_base.clock import Clock
+from kubeclient.kubeconfig import APISERVERS
+from kubeclient.servers import listed
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.host.probe import accepts
+
+log = logging.getLogger(__name__)
+
+LOOK_SECONDS, ASK_SECONDS = 15.0, 2.0
+#: Another machine may have got the address of a master, so it has to show a certificate after this time.
+TRUST_SECONDS = 300.0
+#: Answers are shorter than questions, so nobody can have us flood a third host.
+QUESTION_BYTES = 256
+#: All hosts in the network of a device (RFC 4291).
+ALL_NODES = "ff02::1"
+MAX_WAITING, MAX_NOTED = 8, 16
+
+
+def authority(ca: Path) -> str:
+    return hashlib.sha256(ca.read_bytes().strip()).hexdigest()
+
+
+def question(cluster: str, own: str = "") -> bytes:
+    return f"skiff where {cluster} {own}".ljust(QUESTION_BYTES).encode()
+
+
+def answer(cluster: str, own: str) -> bytes:
+    return f"skiff here {cluster} {own}".encode()
+
+
+def understand(data: bytes, cluster: str) -> tuple[bool, str] | None:
+    """Whether it is a question to be answered, and the URL in it or "". None if it is not about this cluster."""
+    words = data[:QUESTION_BYTES].decode("ascii", "replace").split()
+    if len(words) not in (3, 4) or words[0] != "skiff" or words[1] not in ("where", "here") or words[2] != cluster:
+        return None
+    url = words[3] if len(words) == 4 else ""
+    return words[1] == "where" and len(data) >= QUESTION_BYTES, url if url.startswith("https://") else ""
+
+
+class _Ear(asyncio.DatagramProtocol):
+    """Answers questions if `own` is a URL; puts the URLs that it hears into `heard`."""
+
+    def __init__(self, cluster: str, own: str, heard: asyncio.Queue[str]) -> None:
+        self._cluster = cluster
+        self._own = own
+        self._heard = heard
+        self._transport: asyncio.DatagramTransport | None = None
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        self._transport = cast("asyncio.DatagramTransport", transport)  # Python 3.11's are not of this class
+
+    def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
+        understood = understand(data, self._cluster)
+        if understood is None:
+            return
+        is_question, url = understood
+        if is_question and self._own and self._transport is not None:
+            self._transport.sendto(answer(self._cluster, self._own), address)
+        if url != self._own and _names(url, address[0]):
+            with suppress(asyncio.QueueFull):
+                self._heard.put_nowait(url)
+
+
+class Lookout:
+    def __init__(self, wanted: ClusterSettings, layout: Layout, clock: Clock) -> None:
+        self._wanted = wanted
+        self._layout = layout
+        self._clock = clock
+        self._file = layout.kubeconfigs / APISERVERS
+        self._is_master = wanted.role == "control-plane"
+        self._heard: asyncio.Queue[str] = asyncio.Queue(MAX_WAITING)
+        #: Until when a connection to this URL is enough.
+        self._trusted: dict[str, float] = {}
+
+    async def run(self) -> None:
+        """For ever. It begins anew if it cannot listen: after a boot, the host may get its address later."""
+        told = ""
+        while True:
+            try:
+                await self._look_out()
+            except OSError as error:
+                if str(error) != told:
+                    told = str(error)
+                    log.warning("masters with new addresses cannot be looked for yet: %s", error)
+            await self._clock.sleep(LOOK_SECONDS)
+
+    async def _look_out(self) -> None:
+        cluster = await asyncio.to_thread(authority, self._layout.pki / "ca.crt")
+        own = self._wanted.server if self._is_master else ""
+        loop = asyncio.get_running_loop()
+        ear = partial(_Ear, cluster, own, self._heard)
+        ears = []
+        try:
+            port = self._wanted.ports.apiserver if self._is_master else _port_of(self._wanted.server)
+            # Broadcasts leave through the interface that has the source address.
+            asking, _ = await loop.create_datagram_endpoint(
+                ear, local_addr=(self._wanted.node_ip, 0), allow_broadcast=True
+            )
+            ears.append(asking)
+            v6 = ":" in self._wanted.node_ip
+            if self._is_master:
+                everywhere = "::" if v6 else "0.0.0.0"
+                ears.append((await loop.create_datagram_endpoint(ear, local_addr=(everywhere, port)))[0])
+            everybody = (ALL_NODES, port, 0, _device_of(self._wanted.node_ip)) if v6 else ("255.255.255.255", port)
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._note_what_is_heard())
+                while True:
+                    is_lost = await self._is_lost()
+                    if is_lost:
+                        asking.sendto(question(cluster, own), everybody)
+                    await self._clock.sleep(ASK_SECONDS if is_lost else LOOK_SECONDS)
+        finally:
+            for transport in ears:
+                transport.close()
+
+    async def _is_lost(self) -> bool:
+        """A master is lost if its own apiserver does not run although there are others, a worker if none answers."""
+        known = [url for url in {self._wanted.server, *listed(self._file)} if url]
+        if self._is_master:
+            return len(known) > 1 and not await accepts("127.0.0.1", self._wanted.ports.apiserver)
+        for url in known:
+            if await self._is_there(url):
+                return False
+        return True
+
+    async def _is_there(self, url: str) -> bool:
+        """Certificates cost a busy master more than connections, so it is rarely asked for one."""
+        now = self._clock.monotonic()
+        if now < self._trusted.get(url, 0.0) and await accepts(urlsplit(url).hostname or "", _port_of(url)):
+            return True
+        self._trusted[url] = now + TRUST_SECONDS if await self._is_ours(url) else 0.0
+        return self._trusted[url] > now
+
+    async def _note_what_is_heard(self) -> None:
+        while True:
+            url = await self._heard.get()
+            if url not in listed(self._file) and await self._is_ours(url):
+                log.info("a master is at %s now", url)
+                known = [url, *listed(self._file)][:MAX_NOTED]
+                part = self._file.with_suffix(".part")
+                try:
+                    part.write_text("".join(f"{one}\n" for one in known))
+                    part.replace(self._file)
+                except OSError as error:  # The disk may be full: the next answer is another chance.
+                    log.warning("cannot write %s: %s", self._file, error)
+
+    async def _is_ours(self, url: str) -> bool:
+        """A master's own apiserver may wait for the others, so masters look for the member of the store instead."""
+        pki, parts = self._layout.pki, urlsplit(url)
+        port = _port_of(url)
+        try:
+            if self._is_master and not self._wanted.etcd_servers:
+                tls = await asyncio.to_thread(ssl.create_default_context, cafile=str(pki / "etcd" / "ca.crt"))
+                tls.load_cert_chain(pki / "etcd" / "peer.crt", pki / "etcd" / "peer.key")
+                port = self._wanted.ports.etcd_peer
+            else:
+                tls = await asyncio.to_thread(ssl.create_default_context, cafile=str(pki / "ca.crt"))
+            return await accepts(parts.hostname or "", port, tls)
+        except (OSError, ValueError):
+            return False
+
+
+def _device_of(address: str) -> int:
+    """The number of the network device that has this IPv6 address. Raises OSError."""
+    wanted = IPv6Address(address).packed.hex()
+    lines = map(str.split, Path("/proc/net/if_inet6").read_text().splitlines())
+    return next((int(line[1], 16) for line in lines if line[0] == wanted), 0)
+
+
+def _names(url: str, host: str) -> bool:
+    """Whether the URL has the address of the host that sent it: nobody can send us elsewhere."""
+    try:
+        return urlsplit(url).hostname == host and _port_of(url) > 0
+    except ValueError:
+        return False
+
+
+def _port_of(url: str) -> int:
+    return urlsplit(url).port or 443

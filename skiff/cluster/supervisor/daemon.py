@@ -1,0 +1,285 @@
+"""Keeps the processes of a plan running: starts each when its requirements are ready, restarts it if it dies, and stops
+each when those that need it have ended.
+
+Runs as `python -m skiff.cluster.supervisor --state-dir DIR`, in a session of its own. If it is killed or replaced, the
+services continue, and the next supervisor adopts them by pid and command line. It knows nothing about Kubernetes.
+"""
+
+import asyncio
+import contextlib
+import fcntl
+import logging
+import os
+import signal
+import sys
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+from pathlib import Path
+from subprocess import DEVNULL
+
+import msgspec
+
+from component_base import logs
+from component_base.clock import Clock, SystemClock
+from component_base.flags import FlagSet
+from component_base.processes import describe_exit, end_foreign, wait_for_foreign
+from component_base.tasks import spawn
+from skiff.cluster.config import plan, settings
+from skiff.cluster.config.plan import Process
+from skiff.cluster.config.settings import DEFAULT_STATE, Layout
+from skiff.cluster.host import shared_mounts, systemd
+from skiff.cluster.host.probe import Prober
+from skiff.cluster.supervisor import launch, periodic_tasks, status
+
+BACKOFF_FIRST_SECONDS = 0.25
+BACKOFF_LAST_SECONDS = 30.0
+HEALTHY_SECONDS = 60.0  # a process that ran for so long is restarted without a delay
+PROBE_FIRST_SECONDS = 0.05
+PROBE_LAST_SECONDS = 1.0
+PUBLISH_AGAIN_SECONDS = 10.0
+PATIENCE_SECONDS = 10.0  # for a service that the plan no longer has
+LOG_BYTES = 32 * 1024 * 1024  # a larger log is renamed at the next start of its service
+
+log = logging.getLogger(__name__)
+
+
+def backoff_seconds(failures: int) -> float:
+    return min(BACKOFF_LAST_SECONDS, BACKOFF_FIRST_SECONDS * 2.0 ** min(failures, 20))
+
+
+class Supervisor:
+    def __init__(self, processes: Sequence[Process], layout: Layout, clock: Clock, prober: Prober) -> None:
+        self._processes = list(processes)
+        self._layout = layout
+        self._clock = clock
+        self._prober = prober
+        self._stopping = asyncio.Event()
+        self._ready = {process.name: asyncio.Event() for process in processes}
+        self._adoptable = {p.name: p for p in status.processes(layout.status) if status.is_running(p.pid, p.argv)}
+        self.status = status.ClusterStatus(
+            supervisor_pid=os.getpid(),
+            started=clock.now(),
+            processes=[_at_first(process, self._adoptable.get(process.name)) for process in processes],
+        )
+        self._by_name = {p.name: p for p in self.status.processes}
+        #: Services that are being started, and are not in the status file yet.
+        self._unrecorded = 0
+        self._told_ready = False
+        self._publishes_again = False
+
+    async def run(self) -> None:
+        """Runs until `stop`; then ends all processes and waits for them."""
+        self._publish()
+        for name in self._adoptable.keys() - self._by_name.keys():  # an earlier version had one more service
+            await end_foreign(self._adoptable[name].pid, PATIENCE_SECONDS, reap=True)
+        try:
+            async with asyncio.TaskGroup() as group:
+                loops = [group.create_task(self._keep(process)) for process in self._processes]
+                await self._stopping.wait()
+                for loop in loops:
+                    loop.cancel()
+        finally:
+            await self._terminate_all()
+            self._publish()
+
+    def stop(self) -> None:
+        self._stopping.set()
+
+    async def hand_over(self, become_next: Callable[[], None]) -> None:
+        """Calls `become_next` at a moment when the status file names every service that runs."""
+        while self._unrecorded:
+            await self._clock.sleep(PROBE_FIRST_SECONDS)
+        if not self._stopping.is_set():  # the next one would start everything again
+            become_next()
+
+    async def _keep(self, process: Process) -> None:
+        """Runs one process for ever: waits for its requirements, starts or adopts it, probes it, waits for its end,
+        backs off.
+        """
+        failures = 0
+        state = self._by_name[process.name]
+        while True:
+            await asyncio.gather(*(self._ready[name].wait() for name in process.needs if name in self._ready))
+            began, written = self._clock.monotonic(), launch.size(self._layout.log_of(process.name))
+            self._unrecorded += 1
+            try:
+                pid, ended = await self._start(process)
+                if state.pid != pid:
+                    state.pid, state.argv = pid, list(process.argv)
+                    self._set(state, "starting")
+            except OSError as error:
+                state.last_exit = f"could not start: {error}"
+                self._set(state, "backoff")
+                failures += 1
+                await self._clock.sleep(backoff_seconds(failures))
+                continue
+            finally:
+                self._unrecorded -= 1
+            probing = asyncio.ensure_future(self._probe(process, state))
+            try:
+                reason = await ended
+            finally:
+                probing.cancel()
+                await asyncio.wait([probing])  # unlike `await probing`, it tells our own cancellation from the probe's
+            self._ready[process.name].clear()
+            if reason.startswith("exited with code "):
+                with contextlib.suppress(OSError):
+                    said = launch.last_words(self._layout.log_of(process.name), written)
+                    reason = f"{reason}: {said}" if said else reason
+            failures = 0 if self._clock.monotonic() - began >= HEALTHY_SECONDS else failures + 1
+            state.restarts += 1
+            state.pid, state.last_exit = 0, reason
+            self._set(state, "backoff")
+            log.warning("%s %s; starting it again in %.2f s", process.name, reason, backoff_seconds(failures))
+            await self._clock.sleep(backoff_seconds(failures))
+
+    async def _start(self, process: Process) -> tuple[int, asyncio.Future[str]]:
+        earlier = self._adoptable.pop(process.name, None)
+        if earlier is not None and status.is_running(earlier.pid, list(process.argv)):
+            log.info("adopted %s, pid %d", process.name, earlier.pid)
+            for field in earlier.__struct_fields__:
+                setattr(self._by_name[process.name], field, getattr(earlier, field))
+            self._publish()
+            return earlier.pid, wait_for_foreign(earlier.pid, reap=True)
+        if earlier is not None and status.is_running(earlier.pid, earlier.argv):
+            await end_foreign(earlier.pid, process.stop_seconds, reap=True)
+        path = self._layout.log_of(process.name)
+        path.parent.mkdir(parents=True, exist_ok=True)  # people delete old logs with their folder
+        with contextlib.suppress(FileNotFoundError):
+            if path.stat().st_size > LOG_BYTES:  # One earlier file is kept; more is left to the host's log rotation.
+                path.replace(path.with_suffix(".log.1"))
+        # containerd would tell systemd that it is ready, in our name.
+        environment = {name: value for name, value in os.environ.items() if name != systemd.NOTIFY_SOCKET}
+        with path.open("ab") as output:
+            child = await asyncio.create_subprocess_exec(
+                *process.argv, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment
+            )
+
+        async def end() -> str:
+            return describe_exit(await child.wait())
+
+        return child.pid, asyncio.ensure_future(end())
+
+    async def _probe(self, process: Process, state: status.ProcessStatus) -> None:
+        pause = PROBE_FIRST_SECONDS
+        while not await self._prober.is_ready(process.probe):
+            await self._clock.sleep(pause)
+            pause = min(PROBE_LAST_SECONDS, pause * 1.2)
+        self._set(state, "ready")
+        self._ready[process.name].set()
+
+    async def _terminate_all(self) -> None:
+        """Those that do not need each other end at the same time: each may take long if other hosts have gone first."""
+        ended = {process.name: asyncio.Event() for process in self._processes}
+
+        async def end(process: Process) -> None:
+            await asyncio.gather(*(ended[one.name].wait() for one in self._processes if process.name in one.needs))
+            state = self._by_name[process.name]
+            try:
+                if status.is_running(state.pid, state.argv) and not await end_foreign(state.pid, process.stop_seconds):
+                    log.warning("%s did not end within %g s, and was killed", process.name, process.stop_seconds)
+                state.pid = 0
+                self._set(state, "stopped")
+            finally:
+                ended[process.name].set()
+
+        await asyncio.gather(*map(end, self._processes))
+
+    def _set(self, process: status.ProcessStatus, state: status.State) -> None:
+        if process.state != state:
+            process.state, process.since = state, self._clock.now()
+        self._publish()
+
+    def _publish(self) -> None:
+        try:
+            status.note(self._layout.status, self.status)
+        except OSError as error:  # With a full disk, the cluster must continue to run.
+            log.error("cannot write %s: %s", self._layout.status, error)
+            if not self._publishes_again:
+                self._publishes_again = True
+                asyncio.get_running_loop().call_later(PUBLISH_AGAIN_SECONDS, self._publish_again)
+        if self.status.all_ready and not self._told_ready:
+            self._told_ready = True
+            systemd.notify("READY=1")
+
+    def _publish_again(self) -> None:
+        self._publishes_again = False
+        self._publish()
+
+
+def _at_first(process: Process, running: status.ProcessStatus | None) -> status.ProcessStatus:
+    """The first status of a service. It names the service from the beginning, so that the next supervisor finds it."""
+    if running is None:
+        return status.ProcessStatus(name=process.name, argv=list(process.argv))
+    return status.ProcessStatus(name=process.name, argv=running.argv, pid=running.pid, since=running.since)
+
+
+def execute_next(layout: Layout) -> None:
+    """Becomes the supervisor whose command line `launch.replace_supervisor` has noted, or this one again. The process
+    stays the same: systemd and shells that watch it notice nothing, and the services remain its children.
+
+    Returns if it cannot, for example because the version that was named has been removed.
+    """
+    try:
+        command = msgspec.json.decode(layout.next_supervisor.read_bytes(), type=list[str])
+        layout.next_supervisor.unlink()
+    except (OSError, msgspec.MsgspecError):
+        command = launch.supervisor_command(layout)
+    handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a further one would end the next before it has a handler
+    try:
+        os.execv(command[0], command)
+    except OSError as error:
+        signal.signal(signal.SIGHUP, handler)
+        log.error("%s cannot follow as supervisor (%s); this one goes on", command[0], error.strerror)
+
+
+async def supervise(layout: Layout, finish: bool) -> None:
+    wanted = settings.load(layout.settings)
+    if wanted is None:
+        raise SystemExit(f"supervisor: no cluster in {layout.state}; `skiff up` makes one")
+    clock = SystemClock()
+    try:  # The folder is emptied by a boot, so after a boot all services start with one version.
+        held = msgspec.json.decode(layout.held_back.read_bytes(), type=dict[str, list[str]])
+    except (OSError, msgspec.MsgspecError):
+        held = {}
+    processes = [replace(one, argv=tuple(held.get(one.name, one.argv))) for one in plan.processes(wanted, layout)]
+    if any(process.name == "kubelet" for process in processes):
+        await asyncio.to_thread(shared_mounts.share, layout.kubelet)
+    async with Prober() as prober:
+        supervisor = Supervisor(processes, layout, clock, prober)
+        loop = asyncio.get_running_loop()
+        for number in (signal.SIGTERM, signal.SIGINT):
+            loop.add_signal_handler(number, supervisor.stop)
+        chores = [
+            spawn(chore, "chore of the supervisor") for chore in periodic_tasks.all_of(wanted, layout, clock, finish)
+        ]
+
+        def succeed() -> None:
+            chores.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
+
+        loop.add_signal_handler(signal.SIGHUP, succeed)
+        layout.supervisor_pid.write_text(f"{os.getpid()}\n")
+        try:
+            await supervisor.run()
+        finally:
+            for chore in chores:
+                chore.cancel()
+            layout.supervisor_pid.unlink(missing_ok=True)
+
+
+def main() -> int:
+    flags = FlagSet("supervisor", "keep the services of a cluster on this host running")
+    flags.string("state-dir", str(DEFAULT_STATE), "folder that holds the cluster's state")
+    flags.boolean("finish", False, "run `skiff up` once the services have started, as after a boot")
+    values = flags.parse(sys.argv[1:])
+    logs.setup("supervisor", 0)
+    layout = Layout.of(Path(values["state-dir"]))
+    # Two supervisors would start each service twice. The kernel frees the lock when this process ends or becomes the
+    # next one.
+    with (layout.run / "supervisor.lock").open("w") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            raise SystemExit("supervisor: another one looks after this cluster") from None
+        asyncio.run(supervise(layout, values["finish"]))
+    return 0

@@ -1,0 +1,212 @@
+"""Starts the supervisor as a separate process, follows its progress, and stops it."""
+
+import asyncio
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+from collections.abc import AsyncIterator, Collection, Sequence
+from pathlib import Path
+from subprocess import DEVNULL
+from typing import NoReturn
+
+from component_base.clock import Clock
+from component_base.logs import one_line
+from skiff.cluster.config.plan import Process
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import preflight, systemd
+from skiff.cluster.supervisor import status
+
+LOOK_SECONDS = 0.1
+BEGIN_SECONDS = 60.0
+FINISH = "--finish"
+#: An error that a service has logged, or the sentence with which it refuses to start.
+_ERROR = re.compile(r"(\S+Z (ERROR|CRITICAL) +\S+|\w+:) (?!ready on )(?P<text>.*)")
+#: Flags whose files services read when they start, and not again.
+_READ_ONCE = re.compile(r"--(config|audit-policy-file|[a-z-]+-config-file)=(?P<file>.+)")
+LAST_BYTES, LAST_CHARACTERS = 65536, 300
+
+
+def supervisor_command(layout: Layout) -> list[str]:
+    return [sys.executable, "-m", "skiff.cluster.supervisor", f"--state-dir={layout.state}"]
+
+
+def supervisor_pid(layout: Layout) -> int:
+    """0 if no supervisor is running for this cluster."""
+    try:
+        pid = int(layout.supervisor_pid.read_text())
+    except (OSError, ValueError):
+        return 0
+    return pid if _is_supervisor(pid, layout) else 0
+
+
+def _is_supervisor(pid: int, layout: Layout) -> bool:
+    own = supervisor_command(layout)
+    return any(status.is_running(pid, [*own, *more], any_program=True) for more in ((), (FINISH,)))
+
+
+def start_supervisor(layout: Layout) -> None:
+    """Leaves it to systemd where `skiff install` has prepared that."""
+    if systemd.systemd_runs() and systemd.is_installed(layout):
+        systemd.start(wait=False)
+    else:
+        _start_apart(layout, supervisor_command(layout))
+
+
+def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
+    """Becomes the supervisor, for systemd and others that watch this process. One that runs hands its services over."""
+    if pid := supervisor_pid(layout):
+        os.kill(pid, signal.SIGKILL)
+        while _is_supervisor(pid, layout):
+            asyncio.run(clock.sleep(LOOK_SECONDS))
+    command = [*supervisor_command(layout), FINISH]
+    sys.stdout.flush()
+    os.chdir("/")
+    os.execv(command[0], command)
+
+
+def _start_apart(layout: Layout, command: Sequence[str]) -> None:
+    """In a session of its own, so that it continues after the shell has closed."""
+    log = layout.log_of("supervisor")
+    # Images and shells often disable Python's cache of compiled files; without it each service would compile everything
+    # at each start.
+    environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
+    with log.open("ab") as output:
+        subprocess.Popen(
+            command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, cwd="/", env=environment
+        )
+
+
+async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str] = (), seconds: float = 0.0) -> None:
+    """The next supervisor, `command` or one of this version, adopts services whose command lines are unchanged, and
+    restarts the others. Returns when it has begun; raises SettingsError if that takes `seconds` and BEGIN_SECONDS.
+    """
+    following = list(command) or supervisor_command(layout)
+    if shutil.which(following[0]) is None:
+        raise SettingsError(
+            f"{following[0]} is gone, and with it the version of skiff that was to go on; install it again"
+        )
+    pid, before = supervisor_pid(layout), status.read(layout.status)
+    end = clock.monotonic() + max(seconds, BEGIN_SECONDS)
+    if pid:
+        status.note(layout.next_supervisor, following)
+        os.kill(pid, signal.SIGHUP)
+    else:
+        _start_apart(layout, following)
+    while (found := status.read(layout.status)) is None or (before is not None and found.started == before.started):
+        if clock.monotonic() >= end:
+            raise SettingsError("no new supervisor has begun in time; `skiff logs supervisor` shows why")
+        await clock.sleep(LOOK_SECONDS)
+
+
+def changed(layout: Layout, wanted: Sequence[Process]) -> list[str]:
+    """The running services whose flags have changed."""
+    running = {process.name: process.argv[1:] for process in status.processes(layout.status)}
+    return [each.name for each in wanted if running.get(each.name, []) != list(each.argv[1:])]
+
+
+def stale(layout: Layout) -> list[status.ProcessStatus]:
+    """The services that have read a file which has changed since, or wait to be started again after an error."""
+
+    def is_stale(process: status.ProcessStatus) -> bool:
+        files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
+        return process.state == "backoff" or any(size(one) and one.stat().st_mtime > process.since for one in files)
+
+    return [*filter(is_stale, status.processes(layout.status))] if supervisor_pid(layout) else []
+
+
+def restart_readers(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
+    """Stops the services that use one of these files; the supervisor restarts them, and they read the new file. The CRI
+    shim reads its own each time it needs it.
+    """
+    services = [p for p in status.processes(layout.status) if p.name != "cri_shim"] if supervisor_pid(layout) else []
+    paths = [f"={layout.kubeconfigs / name}" for name in kubeconfigs]
+    readers = [p for p in services if any(flag.endswith(path) for flag in p.argv for path in paths)]
+    for process in readers:
+        if status.is_running(process.pid, process.argv):
+            os.kill(process.pid, signal.SIGTERM)
+    return [process.name for process in readers]
+
+
+def taken_ports(settings: ClusterSettings) -> str | None:
+    """A sentence about the first of our ports that another program uses."""
+    ports = settings.ports
+    wanted = {"kubelet": ports.kubelet, "kube_proxy": ports.proxy_health, "cluster_dns": ports.dns}
+    if settings.role == "control-plane":
+        wanted |= {
+            "etcd": ports.etcd_client,
+            "etcd's peers": ports.etcd_peer,
+            "apiserver": ports.apiserver,
+            "controller_manager": ports.controller_manager,
+            "scheduler": ports.scheduler,
+        }
+    for service, port in wanted.items():
+        if port and (problem := preflight.port_owner("0.0.0.0", port)):
+            return f"{problem}, but {service} needs it; stop what listens there (ss -ltnp 'sport = :{port}')"
+    return None
+
+
+async def follow(layout: Layout, clock: Clock, seconds: float) -> AsyncIterator[status.ProcessStatus]:
+    """Yields each process whose state has changed, until all are ready.
+
+    Raises TimeoutError when nothing has changed for `seconds`.
+    """
+    end = clock.monotonic() + seconds
+    shown: dict[str, tuple[str, int]] = {}
+    while clock.monotonic() < end:
+        current = status.read(layout.status)
+        if current is not None and current.supervisor_pid == supervisor_pid(layout):
+            for process in current.processes:
+                if shown.get(process.name) != (process.state, process.restarts):
+                    shown[process.name] = (process.state, process.restarts)
+                    end = clock.monotonic() + seconds  # nine services in a row take minutes on a small or busy host
+                    yield process
+            if current.all_ready:
+                return
+        await clock.sleep(LOOK_SECONDS)
+    raise TimeoutError
+
+
+async def stop_supervisor(layout: Layout, clock: Clock, seconds: float = 60.0) -> bool:
+    """Asks the supervisor to stop everything; True if it has ended."""
+    pid, end = supervisor_pid(layout), clock.monotonic() + seconds
+    if pid:
+        os.kill(pid, signal.SIGTERM)
+    while pid and _is_supervisor(pid, layout):
+        if clock.monotonic() >= end:
+            return False
+        await clock.sleep(LOOK_SECONDS)
+    return True
+
+
+def size(path: Path) -> int:
+    return path.stat().st_size if path.exists() else 0
+
+
+def last_words(path: Path, since: int) -> str:
+    """Why a service ended, in its own words: the last error in its log after the first `since` bytes, "" if none.
+
+    The log may go on after it, since programs that a service has started write there, too.
+    """
+    found = begin = ""
+    with path.open("rb") as log:
+        end = size(path)
+        log.seek(max(since if since <= end else 0, end - LAST_BYTES))
+        lines = log.read(LAST_BYTES).decode("utf-8", "replace").splitlines()
+    for line in lines:
+        if told := _ERROR.match(line):
+            found = begin = told["text"]
+        elif begin and line.startswith("    "):  # a traceback, whose last line says what it was
+            found = f"{begin}: {line.strip(' |+-')}" if line.strip(" |+-") else found
+        else:
+            begin = ""
+    return one_line(found)[:LAST_CHARACTERS]
+
+
+def end_of_log(layout: Layout, service: str) -> str:
+    """Its last lines, for an error message."""
+    path = layout.log_of(service)
+    lines = path.read_text(errors="replace").splitlines() if path.exists() else []
+    return "\n    ".join([f"the end of {path}:", *lines[-5:]])

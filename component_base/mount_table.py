@@ -38,6 +38,39 @@ def points_below(path: str, mountinfo: str, itself: bool = False) -> list[str]:
     return [at for at, _ in _mounts(mountinfo) if at.startswith(path + "/") or (itself and at == path)]
 
 
+def self_binds(mountinfo: str) -> list[str]:
+    """Returns the mount points whose topmost mount is a bind mount of the directory onto itself."""
+    topmost = {point: is_self_bind for point, _, is_self_bind in _classified(mountinfo)}
+    return [point for point, is_self_bind in topmost.items() if is_self_bind]
+
+
+def storage_points(mountinfo: str) -> list[str]:
+    """Returns the mount points that change what a directory contains: all but self binds and automount triggers."""
+    return [point for point, kind, is_self_bind in _classified(mountinfo) if kind != "autofs" and not is_self_bind]
+
+
+def fstab_points(fstab: str) -> list[str]:
+    """Returns the mount points in the text of an fstab(5), except those of self binds."""
+    rows = [line.split() for line in fstab.splitlines() if not line.lstrip().startswith("#")]
+    return [os.path.normpath(_unescape(row[1])) for row in rows if row[1:] and row[1][0] == "/" and row[0] != row[1]]
+
+
+def _classified(mountinfo: str) -> Iterator[tuple[str, str, bool]]:
+    """Yields the mount point and filesystem type of each mount, and whether it shows the directory that it covers."""
+    by_id = {fields[0]: (point, fields) for point, fields in _mounts(mountinfo)}
+    for point, fields in by_id.values():
+        is_self_bind = False
+        if fields[1] in by_id and fields[1] != fields[0]:
+            _, parent = by_id[fields[1]]
+            covered = Path(parent[3], os.path.relpath(fields[4], parent[4]))
+            is_self_bind = fields[2] == parent[2] and Path(fields[3]) == covered
+        yield point, fields[fields.index("-") + 1], is_self_bind
+
+
+def _unescape(path: str) -> str:
+    return _ESCAPED.sub(lambda found: chr(int(found[1], 8)), path)
+
+
 def has_disk(number: int, mountinfo: str) -> bool:
     """Whether the disk with this device number is mounted somewhere."""
     wanted = f"{os.major(number)}:{os.minor(number)}"
@@ -48,4 +81,4 @@ def _mounts(mountinfo: str) -> Iterator[tuple[str, list[str]]]:
     """Mount point and fields of each."""
     for line in filter(None, mountinfo.split("\n")):
         fields = line.split(" ")
-        yield _ESCAPED.sub(lambda found: chr(int(found[1], 8)), fields[4]), fields
+        yield _unescape(fields[4]), fields

@@ -7,6 +7,7 @@ no time limit. RANDOM_EXAMPLES=1 generates new ones; add those that fail as test
 from __future__ import annotations
 
 import os
+import tempfile
 from collections.abc import Iterator
 
 import pytest
@@ -25,6 +26,8 @@ settings.load_profile("skiff")
 
 # A command that names no folder must neither see nor change the cluster that a developer has on this host.
 os.environ["SKIFF_STATE_DIR"] = "/proc/no-cluster"
+_HOST_RECORDS = tempfile.TemporaryDirectory(prefix="skiff-records-", ignore_cleanup_errors=True)
+os.environ["SKIFF_HOST_RECORD_DIR"] = _HOST_RECORDS.name
 
 #: Skips that are allowed in CI: they depend on the host's kernel and runtime.
 EXCUSED = ("this host has no", "this runc does not know")

@@ -5,7 +5,9 @@ settings, and all other commands read them. A later `skiff up` with other flags 
 refuses and names the flag.
 """
 
+import hashlib
 import ipaddress
+import os
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Literal
@@ -36,6 +38,7 @@ class Layout:
         #: Links to the pods' logs, in the folders where their collectors look. Other clusters on this host have none.
         self.log_links = () if logs.is_relative_to(state) else (logs.parent / "pods", logs.parent / "containers")
         self.settings = state / "cluster.json"
+        self.node_state = state / "node.json"
         self.pki = state / "pki"
         self.kubeconfigs = state / "kubeconfig"
         self.admin_kubeconfig = self.kubeconfigs / "admin.conf"
@@ -79,6 +82,19 @@ class Layout:
         first = self.pki, self.kubeconfigs, self.etcd, self.kubelet, self.containerd_root, self.containerd_config
         others = self.cni_configuration, self.shim, self.builds, self.unfinished, self.run, self.logs
         return *first, *others, self.settings
+
+    @property
+    def host_record(self) -> Path:
+        return self._outside("/etc/skiff/nodes", ".json")
+
+    @property
+    def command_lock(self) -> Path:
+        return self._outside("/run/skiff-locks", ".lock")
+
+    def _outside(self, directory: str, suffix: str) -> Path:
+        """Returns the path of a file of this node that must not depend on the state directory's disk."""
+        name = hashlib.sha256(os.fsencode(os.path.realpath(self.state))).hexdigest()[:16]
+        return Path(os.environ.get("SKIFF_HOST_RECORD_DIR") or directory, name + suffix)
 
     def log_of(self, service: str) -> Path:
         return self.logs / f"{service}.log"

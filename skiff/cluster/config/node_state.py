@@ -1,0 +1,70 @@
+"""Records how far this node has come in its lifecycle, and which cluster it belongs to.
+
+    new ─────────────────────> initialized      `skiff up`, `skiff restore`
+    new ─> joining ─> joined ─> initialized      `skiff join`; a worker stays joined
+    any ─> deleting                              `skiff delete`
+
+Only a new node may create a cluster. An initialized node has had a datastore, and never starts without it.
+"""
+
+from typing import Any, Literal
+
+import msgspec
+
+from component_base.pki import write_file
+from kubeclient.kubeconfig import APISERVERS
+from skiff.cluster.config import settings
+from skiff.cluster.config.settings import Layout, SettingsError
+
+Stage = Literal["new", "joining", "joined", "initialized", "deleting"]
+
+
+class NodeState(msgspec.Struct, frozen=True, kw_only=True):
+    stage: Stage = "new"
+    #: The UID of namespace kube-system, which survives a restore and a CA rotation. Empty until the first start.
+    cluster_id: str = ""
+    #: In hexadecimal; a restore changes it. Empty unless an etcd member has run here.
+    etcd_cluster_id: str = ""
+    has_volumes_directory: bool = False
+
+
+def load(layout: Layout) -> NodeState:
+    """Returns the recorded state, or infers it if the file is missing or damaged, as for earlier versions' nodes."""
+    try:
+        return msgspec.json.decode(layout.node_state.read_bytes(), type=NodeState)
+    except (FileNotFoundError, NotADirectoryError, msgspec.MsgspecError):
+        return NodeState(stage=_infer_stage(layout))
+
+
+def update(layout: Layout, **changes: Any) -> None:
+    """Changes fields of the state atomically and durably."""
+    state = msgspec.structs.replace(load(layout), **changes)
+    write_file(layout.node_state, msgspec.json.format(msgspec.json.encode(state)) + b"\n", 0o644)
+
+
+def has_datastore(layout: Layout) -> bool:
+    """Returns whether the etcd data directory contains a write-ahead log. etcd itself checks its integrity."""
+    stored = settings.load(layout.settings)
+    flags = stored.extra_config if stored else {}
+    data = layout.etcd / flags.get("etcd.data-dir", "")
+    return any((data / (flags.get("etcd.wal-dir") or "member/wal")).glob("*.wal"))
+
+
+def has_run(layout: Layout) -> bool:
+    """Returns whether there is any trace of components having run here."""
+    traces = layout.status, layout.log_of("kube_proxy"), layout.kubelet / "pods", layout.kubeconfigs / APISERVERS
+    return any(path.exists() for path in traces)
+
+
+def _infer_stage(layout: Layout) -> Stage:
+    try:
+        stored = settings.load(layout.settings)
+    except SettingsError:
+        return "initialized"
+    if stored is None:
+        return "initialized" if has_datastore(layout) or has_run(layout) else "new"
+    if stored.role == "worker":
+        return "joined"
+    if layout.etcd.exists() or has_run(layout):
+        return "initialized"
+    return "joined" if stored.store_peers else "new"

@@ -1,0 +1,85 @@
+"""Records what skiff has created on the host for one node, so that `skiff down` and `skiff delete` undo only that.
+
+The record is outside the state directory. It therefore also shows that a node exists while its disk is not mounted.
+Add an entry before creating the resource and discard it after removing it: then a crash leaves nothing unrecorded.
+"""
+
+import errno
+import fcntl
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+import msgspec
+
+from component_base.pki import write_file
+from skiff.cluster.config.settings import Layout, SettingsError
+
+#: Kinds of resources that skiff creates.
+MOUNT, LINK, NFT_TABLE = "mount", "link", "nft-table"
+#: Routes, iptables rules and addresses, which components create at run time and label as skiff's.
+LABELLED = "labelled"
+#: Facts: the node's name once it belongs to a cluster, and the owner's mount points that hold its data.
+NODE, REQUIRED_MOUNT = "node", "required-mount"
+
+Entries = dict[str, list[str]]
+
+
+def exists(layout: Layout) -> bool:
+    return _path(layout).exists()
+
+
+def names(layout: Layout, kind: str) -> list[str]:
+    """Returns the recorded resources of one kind. Raises SettingsError if the record is damaged."""
+    return _read(_path(layout)).get(kind, [])
+
+
+def add(layout: Layout, kind: str, *added: str) -> None:
+    _change(layout, kind, lambda present: {*present, *added})
+
+
+def discard(layout: Layout, kind: str, *removed: str) -> None:
+    _change(layout, kind, lambda present: set(present) - set(removed))
+
+
+def replace(layout: Layout, kind: str, *desired: str) -> None:
+    _change(layout, kind, lambda _: desired)
+
+
+def remove(layout: Layout) -> None:
+    """Deletes the record, as the last step of deleting a node."""
+    if exists(layout):
+        _path(layout).unlink()
+
+
+def _fallback(layout: Layout) -> Path:
+    """Returns where the record is on hosts with a read-only /etc."""
+    return layout.state / "host-record.json"
+
+
+def _path(layout: Layout) -> Path:
+    return _fallback(layout) if _fallback(layout).exists() else layout.host_record
+
+
+def _read(path: Path) -> Entries:
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Entries)
+    except FileNotFoundError:
+        return {}
+    except msgspec.MsgspecError as error:
+        raise SettingsError(f"{path} is damaged ({error}); check that all disks are mounted, then remove it") from error
+
+
+def _change(layout: Layout, kind: str, change: Callable[[list[str]], Iterable[str]]) -> None:
+    layout.command_lock.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with layout.command_lock.with_suffix(".record").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # the supervisor writes, too
+        entries = _read(_path(layout))
+        entries["state-directory"] = [str(layout.state)]
+        entries[kind] = sorted(change(entries.get(kind, [])))
+        content = msgspec.json.format(msgspec.json.encode(entries)) + b"\n"
+        try:
+            write_file(_path(layout), content, 0o644)
+        except OSError as error:
+            if error.errno != errno.EROFS:
+                raise
+            write_file(_fallback(layout), content, 0o644)

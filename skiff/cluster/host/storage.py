@@ -1,0 +1,157 @@
+"""Checks that a node's data are present before anything starts on them.
+
+An unmounted disk looks like an empty directory, or uncovers an outdated copy. Starting there would create an empty
+cluster that reports itself healthy. All checks only read, and raise SettingsError with the way out.
+"""
+
+import os
+from pathlib import Path
+
+from component_base import mount_table
+from component_base.pki import write_file
+from component_base.processes import text_of
+from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import record
+
+FSTAB = Path("/etc/fstab")
+#: Distinguishes a volumes directory that has no volumes from a bare mount point.
+VOLUMES_MARKER = ".skiff-volumes"
+ACCEPT = "`skiff up --accept-storage-changes`"
+REJOIN = "`skiff join --control-plane` with the flags that `skiff token create --control-plane` prints there"
+RECOVER = (
+    f"If its disk is not mounted, mount it. If other control-plane nodes are running, run {REJOIN}. "
+    "Otherwise run `skiff restore` with a backup"
+)
+
+
+def volumes_directory(layout: Layout) -> Path:
+    return layout.kubelet / "node-folders"
+
+
+def data_directories(layout: Layout) -> list[Path]:
+    """Returns the directories whose content cannot be created again."""
+    return [layout.state, layout.pki, layout.etcd, layout.containerd_root, volumes_directory(layout)]
+
+
+def check(layout: Layout) -> None:
+    """Runs all checks."""
+    check_mounts(layout)
+    check_state(layout)
+    check_volumes(layout)
+
+
+def check_mounts(layout: Layout) -> None:
+    """Fails if a filesystem that held data at the last start or stop is not mounted."""
+    if missing := missing_mounts(layout):
+        raise SettingsError(
+            f"{missing[0]} holds data of this node but is not mounted; mount it and try again. "
+            f"If you moved the data, or the disk is lost, run {ACCEPT}"
+        )
+
+
+def missing_mounts(layout: Layout) -> list[str]:
+    """Returns the required mount points that are not mounted. Without a record, /etc/fstab says which are required."""
+    required = record.names(layout, record.REQUIRED_MOUNT)
+    if not record.exists(layout):
+        required = _holding_data(layout, mount_table.fstab_points(text_of(FSTAB)))
+    return sorted(set(required) - set(_data_mounts(layout, required)))
+
+
+def check_state(layout: Layout) -> None:
+    """Fails if the node has lost its settings, keys or datastore, or is half joined or half deleted."""
+    stage, stored = node_state.load(layout).stage, settings.load(layout.settings)
+    check_not_deleting(layout)
+    if stage == "joining":
+        raise SettingsError(f"this node has not finished joining; run `skiff join` again, or {PURGE} to start over")
+    if stored is None:
+        if stage != "new" or record.names(layout, record.NODE):
+            raise missing_settings(layout)
+    elif stored.role == "control-plane" and stage != "new":
+        if stage == "initialized" and not stored.etcd_servers and not node_state.has_datastore(layout):
+            raise SettingsError(f"the datastore in {layout.etcd} is missing. {RECOVER}. Both keep the volumes")
+        if not any(layout.pki.glob("ca.*")):
+            raise SettingsError(f"the cluster's CA in {layout.pki} is missing. {RECOVER}")
+
+
+def check_not_deleting(layout: Layout) -> None:
+    if node_state.load(layout).stage == "deleting":
+        raise SettingsError(f"the deletion of this node was interrupted; {PURGE} completes it")
+
+
+def missing_settings(layout: Layout) -> SettingsError:
+    return SettingsError(
+        f"this host had a node in {layout.state}, but {layout.settings.name} is missing there. {RECOVER}. "
+        f"On a worker, run `skiff join`. To start over with an empty cluster, run {PURGE} first"
+    )
+
+
+def check_volumes(layout: Layout) -> None:
+    """Fails if the volumes directory has disappeared or been emptied."""
+    directory = volumes_directory(layout)
+    if node_state.load(layout).has_volumes_directory and not {path.name for path in directory.glob("*")} - {
+        "lost+found"
+    }:
+        raise SettingsError(
+            f"the volumes in {directory} are missing. If their disk is not mounted, mount it. "
+            f"Otherwise run `skiff restore` with a backup that has volumes, or {ACCEPT} to start without them"
+        )
+
+
+def record_mounts(layout: Layout) -> None:
+    """Adds the filesystems that hold data now to the required ones."""
+    record.add(layout, record.REQUIRED_MOUNT, *missing_mounts(layout), *_data_mounts(layout))
+
+
+def accept(layout: Layout) -> None:
+    """Records the present filesystems and volumes directory as the right ones."""
+    record.replace(layout, record.REQUIRED_MOUNT, *_data_mounts(layout))
+    stored = settings.load(layout.settings)
+    if stored is not None and stored.pods:
+        directory = volumes_directory(layout)
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        write_file(directory / VOLUMES_MARKER, b"skiff checks for this file to detect an unmounted disk.\n", 0o644)
+        node_state.update(layout, has_volumes_directory=True)
+
+
+def restored(layout: Layout) -> None:
+    """Records that a restore has replaced the datastore. The next start learns the cluster's identity from it."""
+    node_state.update(layout, stage="initialized", cluster_id="", etcd_cluster_id="")
+    record.replace(layout, record.NODE, settings.of(layout).node_name)
+    accept(layout)
+
+
+def before_start(node: ClusterSettings, layout: Layout, component: str) -> None:
+    """Guards each start and restart of a component by the supervisor."""
+    if component in ("etcd", "containerd", "kubelet"):
+        check_mounts(layout)
+    if component == "etcd":
+        check_state(layout)
+    elif component == "kubelet":
+        check_volumes(layout)
+    elif component == "apiserver" and (node.etcd_servers or node_state.has_datastore(layout)):
+        # Durable before the first write can be acknowledged.
+        check_not_deleting(layout)
+        node_state.update(layout, stage="initialized")
+        record.replace(layout, record.NODE, node.node_name)
+
+
+def _data_mounts(layout: Layout, among: list[str] | None = None) -> list[str]:
+    """Returns the mount points that hold data, or those `among` the given ones that are mounted."""
+    for directory in data_directories(layout):
+        os.path.exists(f"{directory}/.")  # triggers an automount
+    points = mount_table.storage_points(mount_table.read())
+    return _holding_data(layout, points) if among is None else [point for point in among if point in points]
+
+
+def _holding_data(layout: Layout, points: list[str]) -> list[str]:
+    """Selects the mount points at or above a data directory, inside the datastore, or of a single volume."""
+    directories = [directory.resolve() for directory in data_directories(layout)]
+    etcd, volumes = layout.etcd.resolve(), volumes_directory(layout).resolve()
+    return [
+        str(point)
+        for point in map(Path, set(points) - {"/"})
+        if any(directory.is_relative_to(point) for directory in directories)
+        or point.is_relative_to(etcd)
+        or (point.parent == volumes and point.name.startswith("pvc-"))
+    ]

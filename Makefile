@@ -30,10 +30,14 @@ help:                 ## list the targets
 setup: .venv/.ready   ## .venv, Python dependencies and (as root on Debian or Ubuntu) containerd, runc, nftables, CNI plugins
 	@bash deploy/setup/system-packages.sh
 
-.venv/.ready: requirements/build.txt requirements/runtime.txt requirements/dev.txt pyproject.toml
+# An upgrade of the system's Python, or a moved clone, breaks .venv without changing a file's timestamp.
+BROKEN_VENV := $(shell bash deploy/setup/check-environment.sh || echo broken-venv)
+.PHONY: broken-venv
+
+.venv/.ready: $(BROKEN_VENV) requirements/build.txt requirements/runtime.txt requirements/dev.txt pyproject.toml
 	@bash deploy/setup/python-environment.sh
 
-.venv/.runtime: requirements/build.txt requirements/runtime.txt pyproject.toml
+.venv/.runtime: $(BROKEN_VENV) requirements/build.txt requirements/runtime.txt pyproject.toml
 	@bash deploy/setup/python-environment.sh runtime
 
 up:                   ## an all-in-one cluster on this host, with what it needs and no more; kubeconfig context `skiff`

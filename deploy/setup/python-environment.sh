@@ -28,7 +28,10 @@ if ! "$python" -c 'import ensurepip, venv' 2>/dev/null; then
     exit 1
   fi
 fi
-[[ -x .venv/bin/python ]] || "$python" -m venv .venv
+if ! bash deploy/setup/check-environment.sh; then
+  [[ ! -e .venv ]] || echo "setup: .venv is incomplete, or was built for another Python or directory; rebuilding it"
+  "$python" -m venv --clear .venv
+fi
 
 install() {
   .venv/bin/python -m pip install --disable-pip-version-check --no-deps --no-compile "$@" 2>&1
@@ -61,6 +64,8 @@ trap 'rm -rf "$wheels"' EXIT
   -r requirements/build.txt 2>&1 | progress
 install --quiet --no-index "$wheels"/setuptools-*.whl
 PYTHONPATH=$(echo "$wheels"/kubernetes_validate-*.whl) install --quiet --no-build-isolation -e . | progress
+# pip's scripts would only say "No module named skiff" after an upgrade of the system's Python.
+.venv/bin/python deploy/setup/guard_scripts.py .venv/bin/skiff .venv/bin/skiffctl
 .venv/bin/python -m compileall -q -j 0 -x '/tests/|/site-packages/(pip|setuptools)/' .
 touch .venv/.runtime
 [[ ${1:-} == runtime ]] || touch .venv/.ready

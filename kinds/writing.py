@@ -8,7 +8,7 @@ functions change the new object in place, and it may then share parts with the o
 from __future__ import annotations
 
 import copy
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
@@ -36,7 +36,7 @@ _fills: dict[GroupVersionKind, field_defaults.Fill | None] = {}
 
 def apply_defaults(info: ResourceInfo, obj: Obj) -> None:
     """Fills in, in place, what an object leaves out. It runs on every write, after decoding and again after mutating
-    webhooks; what is stored is not touched again on reads.
+    webhooks; and on reads only for objects that upstream's apiserver has stored.
     """
     if info.custom is None:
         if info.gvk not in _fills:
@@ -70,7 +70,7 @@ def prepare_update(info: ResourceInfo, obj: Obj, old: Obj, now: float = 0.0) -> 
     """Reverts changes that an update of the main resource must not make, and updates the generation."""
     kind = info.strategy
     if not kind.counts_disabled:
-        _drop_disabled(info, obj)
+        _drop_disabled(info, obj, old)
     _keep_metadata(obj, old)
     if info.subresource("status") is not None:
         take(obj, old, "status")
@@ -78,7 +78,7 @@ def prepare_update(info: ResourceInfo, obj: Obj, old: Obj, now: float = 0.0) -> 
         kind.prepare_for_update(obj, old, timestamps.format(now))
     _count_generation(info, obj, old)
     if kind.counts_disabled:
-        _drop_disabled(info, obj)
+        _drop_disabled(info, obj, old)
     if kind.trim is not None:
         kind.trim(obj, old)
 
@@ -109,7 +109,7 @@ def _prepare_status_update(info: ResourceInfo, obj: Obj, old: Obj, now: str) -> 
         if sent is None:
             del obj["status"]
     else:
-        _drop_disabled(info, {"status": obj.get("status")})
+        _drop_disabled(info, {"status": obj.get("status")}, old)
         _keep_metadata(obj, old)
         for field in (old.keys() | obj.keys()) - {"metadata", "status", "apiVersion", "kind"}:
             take(obj, old, field)
@@ -134,22 +134,27 @@ def _disabled() -> dict[str, dict[str, Any]]:
     return trees
 
 
-def _drop_disabled(info: ResourceInfo, obj: Obj) -> None:
+def _drop_disabled(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> None:
+    """Removes the fields of disabled features, except those that the stored object already uses, as upstream does."""
     if fields := _disabled().get(f"{info.storage_api_version} {info.kind}"):
-        _drop((obj,), fields)
+        for part, path in list(_present((obj,), fields)):
+            if old is None or all(path != used for _, used in _present((old,), fields)):
+                part.pop(path[-1], None)
 
 
-def _drop(parts: Iterable[Obj], fields: dict[str, Any]) -> None:
-    """Removes the ends of the tree from parts of an object; `*` stands for all elements of a list or map."""
+def _present(
+    parts: Iterable[Obj], fields: dict[str, Any], path: tuple[str, ...] = ()
+) -> Iterator[tuple[Obj, tuple[str, ...]]]:
+    """Yields (parent, path) for each leaf of the tree `fields` that is set; `*` is every element of a list or map."""
     for part in parts:
         for name in fields.keys() & part.keys():
             below, value = fields[name], part[name]
             if not below:
-                del part[name]
+                yield part, (*path, name)
             elif value and "*" in below:
-                _drop(value.values() if isinstance(value, dict) else value, below["*"])
+                yield from _present(value.values() if isinstance(value, dict) else value, below["*"], (*path, name))
             elif value:
-                _drop((value,), below)
+                yield from _present((value,), below, (*path, name))
 
 
 def advice(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> list[str]:

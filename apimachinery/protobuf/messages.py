@@ -54,7 +54,7 @@ class _Slot(Struct, frozen=True):
 
 
 @lru_cache(maxsize=1024)
-def _slots(type_name: str, node: ObjectNode) -> dict[int, _Slot]:
+def slots_of(type_name: str, node: ObjectNode) -> dict[int, _Slot]:
     """A message's fields by number. Fields of an embedded type get their nodes from the type that contains it."""
     found = {}
     for fact in sorted(facts.of(type_name), key=lambda one: one.number):
@@ -77,7 +77,7 @@ def decode(node: ObjectNode, data: bytes) -> dict[str, Any]:
 
 
 def _object(type_name: str, parent: ObjectNode, data: bytes, start: int, end: int) -> dict[str, Any]:
-    slots = _slots(type_name, parent)
+    slots = slots_of(type_name, parent)
     out: dict[str, Any] = {}
     for number, kind, at, to in wire.fields(data, start, end):
         slot = slots.get(number)
@@ -237,7 +237,7 @@ def encode(node: ObjectNode, obj: dict[str, Any]) -> bytes:
 
 def _message(type_name: str, parent: ObjectNode, obj: dict[str, Any]) -> bytes:
     out = []
-    for slot in _slots(type_name, parent).values():
+    for slot in slots_of(type_name, parent).values():
         if slot.embedded:
             out.append(wire.length_field(slot.number, _message(slot.embedded, parent, obj)))
             continue

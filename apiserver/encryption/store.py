@@ -1,6 +1,6 @@
 """The client for the store that encrypts what it writes and decrypts what it reads.
 
-All other parts see plain JSON, even if upstream's apiserver has stored the value as protobuf.
+All other parts see defaulted JSON in the storage version, whatever form upstream's apiserver has stored.
 """
 
 import contextlib
@@ -10,14 +10,15 @@ from typing import Any, Protocol
 import msgspec
 import orjson
 
-from apimachinery import Obj, protobuf
-from apimachinery.gvk import split_api_version
+from apimachinery import protobuf
+from apimachinery.resources import ResourceInfo
 from apiserver.encryption.ciphers import Locked, Unreadable
 from apiserver.encryption.providers import PLAIN, Providers, Rules
 from component_base.clock import Clock
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.tallies import Counter
 from kinds.resources import RESOURCES
+from kinds.stored import codec
 from kubeclient.etcd3 import EtcdClient, KeyValue, RangeResult
 
 _OPERATIONS = Counter(
@@ -25,13 +26,20 @@ _OPERATIONS = Counter(
     "Values that were encrypted or decrypted",
     ("resource", "status", "transformation_type", "transformer_prefix"),
 )
-#: Begins the value of a key in a range or a watch if it cannot be decrypted; the reason follows.
+#: Begins the value of a key in a range or a watch if it cannot be decrypted or decoded; the reason follows.
 UNREADABLE = b"unreadable: "
+#: Begins that reason if the value was decrypted, so that no other key would help.
+UNDECODABLE = "cannot decode the stored object: "
 _ROOT = "/registry/"
 _PROTOBUF = b"k8s\0"
 #: If two groups share objects, the first group counts: `events` belong to the core group.
 _PREFIXES = {info.etcd_prefix: (info.group, info.plural) for info in reversed(RESOURCES) if info.is_stored}
-_STORED = {(info.group, info.kind): info.storage_api_version for info in RESOURCES if info.is_stored}
+#: By (group, plural): the built-in resource in its storage version, and how our own encoding of its objects begins.
+_STORED = {
+    (info.group, info.plural): (info, f'{{"kind":"{info.kind}","apiVersion":"{info.api_version}",'.encode())
+    for info in RESOURCES
+    if info.is_stored and info.api_version == info.storage_api_version
+}
 _PREFIXES[f"{_ROOT}ranges/serviceips"] = ("", "serviceipallocations")
 _PREFIXES[f"{_ROOT}ranges/servicenodeports"] = ("", "servicenodeportallocations")
 
@@ -52,7 +60,7 @@ class EncryptedStore(EtcdClient):
         self._chosen = chosen
 
     async def get(self, key: bytes) -> KeyValue | None:
-        """Raises RpcError DATA_LOSS if the value cannot be decrypted."""
+        """Raises RpcError DATA_LOSS if the value cannot be decrypted or decoded."""
         found = await super().get(key)
         return found if found is None or self._is_plain(found) else await self._opened(found)
 
@@ -105,22 +113,25 @@ class EncryptedStore(EtcdClient):
 
     def _is_plain(self, kv: KeyValue) -> bool:
         """Whether nothing has to be done: true for most values."""
-        return kv.value.startswith(b"{") and self._chosen.rules.reads_all_plain
+        is_json = kv.value.startswith(b"{") and self._chosen.rules.reads_all_plain
+        return is_json and _to_convert(kv.key, kv.value) is None
 
     async def _opened(self, kv: KeyValue) -> KeyValue:
         try:
             plain, _ = await self._decrypt(kv)
+            plain = _converted(kv.key, plain)
         except Unreadable as error:
             raise RpcError(Code.DATA_LOSS, str(error)) from None
-        return _with_value(kv, plain)
+        return msgspec.structs.replace(kv, value=plain)
 
     async def _opened_or_marked(self, kv: KeyValue) -> KeyValue:
         """One value that cannot be read must not hide all others."""
         try:
             plain, _ = await self._decrypt(kv)
+            plain = _converted(kv.key, plain)
         except Unreadable as error:
             plain = UNREADABLE + str(error).encode()
-        return _with_value(kv, plain)
+        return msgspec.structs.replace(kv, value=plain)
 
     async def _decrypt(self, kv: KeyValue) -> tuple[bytes, bool]:
         providers = self._providers(kv.key)
@@ -150,25 +161,27 @@ def _count(key: bytes, status: str, kind: str, provider: str) -> None:
     _OPERATIONS.add(f"{plural}.{group}" if group else plural, status, kind, provider)
 
 
-def _with_value(kv: KeyValue, plain: bytes) -> KeyValue:
-    if plain.startswith(_PROTOBUF):
+def _to_convert(key: bytes, value: bytes) -> ResourceInfo | None:
+    """Returns the built-in resource of a value that is not in our own encoding, otherwise None."""
+    stored = _STORED.get(resource_of(key.decode(errors="replace"))) if key.startswith(b"/registry/") else None
+    if stored is None:
+        return None
+    info, head = stored
+    # Upstream's JSON can begin like ours, but always ends with a newline.
+    return None if value.startswith(head) and value.endswith(b"}") else info
+
+
+def _converted(key: bytes, value: bytes) -> bytes:
+    """Returns a decrypted value as JSON. Raises Unreadable if a part of a built-in object would be lost."""
+    if (info := _to_convert(key, value)) is not None:
+        try:
+            return orjson.dumps(codec.decode(info, value))
+        except codec.StorageDecodeError as error:
+            raise Unreadable(f"{UNDECODABLE}{error}") from None
+    if value.startswith(_PROTOBUF):
         with contextlib.suppress(protobuf.WireError):  # a kind that only upstream's apiserver knows stays as it is
-            plain = orjson.dumps(read_protobuf(plain))
-    return msgspec.structs.replace(kv, value=plain)
-
-
-def read_protobuf(value: bytes) -> Obj:
-    """An object as upstream's apiserver has stored it. If its version is no longer known, it gets the one in which its
-    kind is stored now. Raises WireError if that one lacks some of its fields.
-    """
-    api_version, kind, message = protobuf.open_envelope(value)
-    group, version = split_api_version(api_version)
-    if protobuf.knows(group, version, kind):
-        return protobuf.decode(value)
-    found = protobuf.decode(protobuf.close_envelope(_STORED.get((group, kind), api_version), kind, message))
-    if protobuf.encode_message(found) != message:
-        raise protobuf.WireError(f"{kind} in {api_version} has fields that are gone")
-    return found
+            return orjson.dumps(protobuf.decode(value))
+    return value
 
 
 def resource_of(key: str) -> tuple[str, str]:

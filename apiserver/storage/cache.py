@@ -15,7 +15,7 @@ from sortedcontainers import SortedDict
 
 from apimachinery import Obj, errors
 from apimachinery.fields import quote
-from apiserver.encryption.store import UNREADABLE
+from apiserver.encryption.store import UNDECODABLE, UNREADABLE
 from apiserver.storage import encoding
 from apiserver.storage.encoding import Fields, Indexer, Labels, Packed, Summary
 from kubeclient.etcd3 import KeyValue
@@ -340,7 +340,10 @@ class ResourceCache:
             previous._object = None  # the bytes take a tenth of its memory
 
     def _entry(self, key: str, value: bytes, revision: int, lease: int) -> CacheEntry | None:
-        """None if the value is not an object: another program has written it, and it must not stop the cache."""
+        """Returns the entry for a stored value, or None after recording why it is unreadable.
+
+        Lists then fail: controllers would take an object that is missing from a list for deleted.
+        """
         try:
             prepared = value if self._prepare is None or value.startswith(UNREADABLE) else self._prepare(value)
             if prepared.startswith(UNREADABLE):
@@ -349,7 +352,8 @@ class ResourceCache:
                 return None
             return self.made(key, prepared, revision, lease, stale=prepared is not value)
         except Exception as error:  # noqa: BLE001 - there is no end to what it may be
-            log.error("%s%s is left out, its value in the store cannot be read: %r", self.prefix, key, error)
+            reason = self._found_unreadable[key] = f"{UNDECODABLE}{error!r}"
+            log.error("unable to transform key %s%s: %s", self.prefix, key, reason)
             return None
 
     def forget(self, now: float) -> None:
@@ -427,7 +431,7 @@ class ResourceCache:
     @property
     def is_locked(self) -> bool:
         """Whether some object cannot be decrypted."""
-        return any(not reason.startswith(LOST) for reason in self.unreadable.values())
+        return any(not reason.startswith((LOST, UNDECODABLE)) for reason in self.unreadable.values())
 
     @property
     def problem(self) -> str:

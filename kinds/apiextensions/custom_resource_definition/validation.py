@@ -55,7 +55,9 @@ def create(obj: Obj) -> Errors:
 
 def update(new: Obj, old: Obj) -> Errors:
     spec, before = new.get("spec") or {}, old.get("spec") or {}
-    yield from _spec(spec)
+    # A CRD created through v1beta1 may have no schema, or one that is not structural. It can still be updated.
+    legacy = {str(error) for error in _spec(before)} if before.get("preserveUnknownFields") else set()
+    yield from [error for error in _spec(spec) if str(error) not in legacy]
     called, called_before = spec.get("names") or {}, before.get("names") or {}
     if is_true(old, "Established"):
         yield from immutable(spec.get("scope"), before.get("scope"), SPEC.child("scope"))

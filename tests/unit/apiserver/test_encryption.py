@@ -17,10 +17,12 @@ from apiserver.configuration import FollowedFile
 from apiserver.encryption import configuration, providers
 from apiserver.encryption.ciphers import Locked, Unreadable
 from apiserver.encryption.keeper import ILL_SECONDS, WELL_SECONDS, WRITE_SECONDS, Encryption, Plugin
-from apiserver.encryption.store import EncryptedStore, read_protobuf, resource_of
+from apiserver.encryption.store import EncryptedStore, resource_of
 from apiserver.storage import old_revisions
 from component_base.flags import Values
 from component_base.rpc import RpcError
+from kinds.resources import RESOURCES
+from kinds.stored import codec
 from kubeclient.etcd3 import EtcdClient, KeyValue
 from tests import kms_plugin
 from tests.manual_clock import ManualClock
@@ -158,11 +160,10 @@ def test_objects_in_versions_that_are_gone_are_read_in_those_that_remain(
 ) -> None:
     known = {"apiVersion": now, "metadata": {"name": "x"}, **obj}
     kind, message = str(obj["kind"]), protobuf.encode_message(known)
-    assert read_protobuf(protobuf.close_envelope(was, kind, message)) == known
-    gone = message + b"\x7a\x01a"  # a field 15
-    if was != now:
-        with pytest.raises(protobuf.WireError, match="fields that are gone"):
-            read_protobuf(protobuf.close_envelope(was, kind, gone))
+    info = next(info for info in RESOURCES if info.kind == kind)
+    assert codec.decode(info, protobuf.close_envelope(was, kind, message)) == known
+    with pytest.raises(codec.StorageDecodeError, match="unknown protobuf field 15"):
+        codec.decode(info, protobuf.close_envelope(was, kind, message + b"\x7a\x01a"))
 
 
 def rules(**entries: list[dict[str, Any]]) -> providers.Rules:
@@ -246,11 +247,11 @@ async def test_a_value_whose_key_was_taken_away_is_written_anew(
     store = EncryptedStore(["127.0.0.1:1"], None, QuickClock(), chosen)
     found = chosen.rules.of("", "secrets")
     assert found is not None
-    stored[0] = found.seal(b'{"kind":"Secret"}', key)
+    stored[0] = found.seal(b'{"kind":"Secret","apiVersion":"v1","metadata":{}}', key)
     assert not await store.is_outdated(key)
     read = await store.get(key)
     assert read is not None
-    assert read.value == b'{"kind":"Secret"}'
+    assert read.value == b'{"kind":"Secret","apiVersion":"v1","metadata":{}}'
     await chosen.use(file(secrets=[{"aesgcm": keys("two")}]))
     assert await store.is_outdated(key)
     with pytest.raises(RpcError, match="no matching key was found"):

@@ -433,14 +433,18 @@ def test_an_object_that_a_part_of_the_server_cannot_take_stops_no_other() -> Non
 
 
 @pytest.mark.parametrize("written", [b"garbage", b"k8s\0\n\x0f", b"{}", b"[]", b""])
-def test_what_is_no_object_is_left_out_and_stops_nobody(written: bytes) -> None:
+def test_a_malformed_value_fails_lists_but_is_never_reported_as_deleted(written: bytes) -> None:
     made = ResourceCache("/registry/configmaps/", Indexer())
     made.load(made.read([("a/x", value("x"), 1, 0), ("a/bad", written, 2, 0)]), 10, 0.0)
     made.apply("a/worse", written, 11, 0, 0.0)
     made.apply("a/x", written, 12, 0, 0.0)
-    assert made.changes[-1].type == DELETED
+    assert DELETED not in [change.type for change in made.changes]
     made.apply("a/y", value("y"), 13, 0, 0.0)
-    assert list(made.entries) == ["a/y"]
+    assert "a/y" in made.entries
+    assert set(made.unreadable) == {"a/bad", "a/worse", "a/x"}
+    assert not made.is_locked
+    with pytest.raises(errors.StatusError, match="cannot decode the stored object"):
+        made.check_readable()
     again = ResourceCache("/registry/configmaps/", Indexer())
     again.load([("a/bad", written, 2, 0), ("a/x", value("x"), 1, 0)], 10, 0.0)
     assert list(again.entries) == ["a/x"]

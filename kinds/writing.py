@@ -137,9 +137,15 @@ def _disabled() -> dict[str, dict[str, Any]]:
 def _drop_disabled(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> None:
     """Removes the fields of disabled features, except those that the stored object already uses, as upstream does."""
     if fields := _disabled().get(f"{info.storage_api_version} {info.kind}"):
-        for part, path in list(_present((obj,), fields)):
-            if old is None or all(path != used for _, used in _present((old,), fields)):
-                part.pop(path[-1], None)
+        _drop((obj,), fields, old)
+
+
+def _drop(parts: Iterable[Obj], fields: dict[str, Any], old: Obj | None = None) -> None:
+    found = list(_present(parts, fields))
+    in_use = {path for _, path in _present((old,), fields)} if found and old is not None else set()
+    for part, path in found:
+        if path not in in_use:
+            part.pop(path[-1], None)
 
 
 def _present(

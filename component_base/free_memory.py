@@ -51,7 +51,7 @@ def tune_heap() -> None:
     heap. That kept all the memory that the apiserver's threads had needed to build OpenAPI documents, 20 MB and more.
 
     Event loops read TLS with buffers of 256 KB, of which a record fills 16. By default, the C library asks the system
-    for each of them: that made receiving take three times the CPU (findings/tls-reads-ask-the-system-for-memory.sh).
+    for each of them: that made receiving take three times the CPU (findings/asyncio-tls-maps-memory-for-every-read.sh).
     """
     choose = getattr(ctypes.CDLL(None), "mallopt", None)
     if choose is not None:

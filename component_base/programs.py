@@ -1,7 +1,7 @@
 """Runs a program to its end.
 
 `asyncio.create_subprocess_exec` does the same. But uvloop copies the service's whole address space for it, which costs
-several times the CPU and holds the service up: `findings/uvloop-copies-the-process-to-start-another.sh`.
+several times the CPU and holds the service up: `findings/uvloop-forks-instead-of-vfork-for-subprocesses.sh`.
 """
 
 import asyncio

@@ -233,3 +233,8 @@ def test_no_function_writes_to_its_class() -> None:
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) == owner.name
     ]
     assert not found, "keep such state in an object that they share"
+
+
+def test_every_finding_is_in_the_index() -> None:
+    index = (ROOT / "findings/README.md").read_text()
+    assert [path.name for path in tracked("findings/*.sh") if f"({path.name})" not in index] == []

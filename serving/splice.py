@@ -1,53 +1,51 @@
-"""Upgraded connections: passes the request's head to another server, then copies bytes in both directions.
+"""Copies bytes between two connections, with backpressure.
 
-SPDY and WebSocket end in the container runtime; the apiserver and the kubelet do not parse them.
+For HTTP use `serving.http_proxy`, which splices only after the backend has switched protocols.
 """
 
 import asyncio
-import socket
-from collections.abc import Iterable
+from contextlib import closing, suppress
 
 from component_base.tasks import first_of
+from serving.byte_streams import BackendStream, ClientStream
 
-CHUNK = 64 * 1024
-#: An open connection, as asyncio.open_connection returns it.
-Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-
-
-def request_head(method: str, target: str, authority: str, headers: Iterable[tuple[bytes, bytes]]) -> bytes:
-    """The head with a Host header for `authority`. Raises ValueError for a line break, which would add a header."""
-    lines = [f"{method} {target} HTTP/1.1".encode(), b"Host: " + authority.encode()]
-    lines += [name + b": " + value for name, value in headers]
-    if any(b"\r" in line or b"\n" in line for line in lines):
-        raise ValueError("a header of the request holds a line break")
-    return b"\r\n".join(lines) + b"\r\n\r\n"
+#: How long a backend may take to read the last input of a client that has disconnected.
+BACKEND_LINGER_SECONDS = 5.0
 
 
-async def splice(near: Connection, far: Connection) -> None:
-    """Returns when one side has ended, even if it only ended its own direction (a half-close).
+async def splice(client: ClientStream, backend: BackendStream, early: bytes = b"") -> None:
+    """Copies in both directions, then closes both connections. `early` was read from the client already.
 
-    The other side then gets everything that was sent before, and both connections are closed.
+    As in upstream's proxies, the first end of file ends the session; SPDY and WebSocket have their own half-close.
+    The other side still gets everything that was sent before it, even if the opposite direction has failed.
     """
-    for _, writer in (near, far):
-        # TCP keep-alive: sessions have no time limit, so a peer that lost power would keep its connection.
-        connection = writer.get_extra_info("socket")
-        if connection is None or connection.family not in (socket.AF_INET, socket.AF_INET6):
-            continue
-        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, 30)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, 15)
-        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPCNT, 4)
-    try:
-        await first_of(_copy(near[0], far[1]), _copy(far[0], near[1]))
-    finally:
-        near[1].close()
-        far[1].close()
+    with closing(client):
+        with closing(backend):
+            await first_of(_upload(client, backend, early), _download(backend, client))
+        await client.finish()
 
 
-async def _copy(source: asyncio.StreamReader, sink: asyncio.StreamWriter) -> None:
+async def _upload(client: ClientStream, backend: BackendStream, early: bytes) -> None:
     try:
-        while data := await source.read(CHUNK):
-            sink.write(data)
-            await sink.drain()
+        await backend.write(early)
+        while data := await client.read():
+            await backend.write(data)
+        await backend.write_eof()
     except OSError:
-        return
+        # If the backend has closed, its last output may still be on the way to the client.
+        await client.discard_input()
+    else:
+        await asyncio.sleep(BACKEND_LINGER_SECONDS)
+
+
+async def _download(backend: BackendStream, client: ClientStream) -> None:
+    with suppress(OSError):  # includes TimeoutError
+        while data := await backend.read():
+            try:
+                await client.write(data)
+            except OSError:
+                # The client's last input may still be on the way to the backend.
+                async with asyncio.timeout(BACKEND_LINGER_SECONDS):
+                    while await backend.read():
+                        pass
+                return

@@ -121,6 +121,12 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
         with suppress(OSError):
             self._plain.write_eof()
 
+    def write_eof(self) -> None:
+        """Like `close`, but the caller limits how long the client may take. Not a half-close: input is dropped."""
+        if not self.is_closing():
+            self.close()
+            self._timer.cancel()
+
     def abort(self) -> None:
         self._plain.abort()
 

@@ -19,6 +19,7 @@ from apiserver.request.head import uri_of
 from apiserver.webhooks.services import Address, ServiceResolver, describe
 from component_base import server_trust
 from component_base.late_httpx import httpx
+from serving.byte_streams import BackendStream, dial
 from serving.client_certificates import HeaderNames
 
 _OPTIONS = [(b"x-content-type-options", b"nosniff")]
@@ -122,16 +123,12 @@ class BackendTransport(TlsClients):
         """For requests with streamed answers. Raises Unreachable if the authority is not valid PEM."""
         return (await self._to(backend))[1]
 
-    async def open(
-        self, backend: AggregatedServer, address: Address
-    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def open(self, backend: AggregatedServer, address: Address) -> BackendStream:
         """A raw connection, for upgrades. Raises Unreachable."""
         context, _ = await self._to(backend)
         try:
             async with asyncio.timeout(DIAL_SECONDS):
-                return await asyncio.open_connection(
-                    address.host, address.port, ssl=context, server_hostname=backend.server_name
-                )
+                return await dial(address.host, address.port, context, backend.server_name)
         except TimeoutError:
             raise Unreachable(f"dial tcp {address.authority}: i/o timeout") from None
         except OSError as error:

@@ -6,7 +6,7 @@ from __future__ import annotations  # or they would load httpx
 
 import zlib
 from collections.abc import AsyncIterator, Coroutine, Iterable
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any
 
 from apimachinery import errors
@@ -16,7 +16,8 @@ from apiserver.proxy.target import ProxyTarget, Transport
 from apiserver.request.head import TOKEN_PROTOCOL, without
 from component_base.late_httpx import httpx
 from component_base.tasks import first_of
-from serving.splice import Connection, request_head, splice
+from serving.byte_streams import BackendStream
+from serving.http_proxy import proxy_request
 
 
 async def forward(
@@ -122,19 +123,9 @@ async def upgrade(transport: Transport, target: ProxyTarget, scope: Scope) -> No
     await join(await transport.open(target), scope, target)
 
 
-async def join(far: Connection, scope: Scope, target: ProxyTarget, extra: Iterable[Header] = ()) -> None:
-    """Connects the client to `far`, a connection that is already open; adds `extra` headers to the request's head."""
-    try:
-        far[1].write(_head(scope, target, extra))
-        await splice(await scope["extensions"]["skiff.upgrade"].hijack(), far)
-    except ConnectionError:
-        return
-    finally:
-        far[1].close()
-
-
-def _head(scope: Scope, target: ProxyTarget, extra: Iterable[Header]) -> bytes:
-    try:
-        return request_head(scope["method"], target.path, target.authority, (*forwarded(scope["headers"]), *extra))
-    except ValueError as error:  # a header has a line break, for example in a user's name
-        raise errors.bad_request(str(error)) from error
+async def join(backend: BackendStream, scope: Scope, target: ProxyTarget, extra: Iterable[Header] = ()) -> None:
+    """Forwards an upgrade request with `extra` headers, and joins the connections if the backend accepts it."""
+    with closing(backend), suppress(ConnectionError):
+        client = await scope["extensions"]["skiff.upgrade"].hijack()
+        headers = (*forwarded(scope["headers"]), *extra)
+        await proxy_request(client, backend, scope["method"], target.path, target.authority, headers)

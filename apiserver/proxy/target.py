@@ -19,6 +19,7 @@ from component_base.late_httpx import httpx
 from component_base.rng import Rng
 from kinds.podspec.validation import CONTAINER_FIELDS
 from kinds.resources import require
+from serving.byte_streams import BackendStream, dial
 
 
 @dataclass(frozen=True, slots=True)
@@ -215,12 +216,12 @@ class Transport(TlsClients):
         """For whole requests."""
         return (await self._to(target))[1]
 
-    async def open(self, target: ProxyTarget) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    async def open(self, target: ProxyTarget) -> BackendStream:
         """A raw connection. Raises StatusError 500 if the connection fails."""
         context = (await self._to(target))[0] if target.scheme == "https" else None
         try:
             async with asyncio.timeout(DIAL_SECONDS):
-                return await asyncio.open_connection(target.host, target.port, ssl=context)
+                return await dial(target.host, target.port, context)
         except OSError as error:  # also a TimeoutError
             raise errors.StatusError(500, "", f"error dialing backend: {target.why(error)}") from error
 

@@ -21,6 +21,7 @@ from kube_proxy.http.haproxy import ROOT, HaproxySetup, Targets
 from kube_proxy.http.tables import Way, digest
 from kube_proxy.policies.announcements import bound
 from kubeclient.agreements.routes import BackendTls, RouteBackend
+from serving.byte_streams import ClientStream, dial
 from serving.splice import splice
 
 log = logging.getLogger(__name__)
@@ -63,10 +64,10 @@ class CheckedTls:
             host, _, port = endpoints[next(turns) % len(endpoints)].rpartition(":")
             try:
                 async with asyncio.timeout(CONNECT_SECONDS):
-                    far = await asyncio.open_connection(host.strip("[]"), port, ssl=context, server_hostname=tls.host)
-                if is_one_of(tls.names, far[1].get_extra_info("peercert").get("subjectAltName", ())):
-                    return await splice(near, far)
-                far[1].close()
+                    far = await dial(host.strip("[]"), int(port), context, tls.host)
+                if is_one_of(tls.names, far.peer_certificate().get("subjectAltName", ())):
+                    return await splice(ClientStream(near), far)  # HAProxy parses HTTP; this only adds TLS
+                far.close()
                 log.debug("the certificate of %s:%s has none of the names %s", host, port, ", ".join(tls.names))
             except OSError as error:
                 log.debug("%s:%s gets no request: %r", host, port, error)

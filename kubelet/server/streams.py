@@ -2,10 +2,12 @@
 
 import asyncio
 from collections.abc import Iterable
+from contextlib import closing
 from urllib.parse import urlsplit
 
+from serving.byte_streams import dial
+from serving.http_proxy import proxy_request
 from serving.protocol import Upgrade
-from serving.splice import request_head, splice
 
 CONNECT_SECONDS = 10.0
 #: Headers that are not passed on: the runtime's URL is enough to use it, and a client's credentials are not for it.
@@ -16,11 +18,8 @@ async def join(client: Upgrade, method: str, url: str, headers: Iterable[tuple[b
     """Returns when the session has ended. Raises OSError, with nothing answered yet, if the runtime is not there."""
     parts = urlsplit(url)
     async with asyncio.timeout(CONNECT_SECONDS):
-        runtime = await asyncio.open_connection(parts.hostname, parts.port)
-    try:
+        runtime = await dial(parts.hostname or "localhost", parts.port or 80)
+    with closing(runtime):
         target = parts.path + (f"?{parts.query}" if parts.query else "")
         kept = [(name, value) for name, value in headers if name not in _DROPPED]
-        runtime[1].write(request_head(method, target, parts.netloc, kept))
-        await splice(await client.hijack(), runtime)
-    finally:
-        runtime[1].close()
+        await proxy_request(await client.hijack(), runtime, method, target, parts.netloc, kept)

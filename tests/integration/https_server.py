@@ -93,7 +93,7 @@ def _handler(
             headers = {name.lower(): value for name, value in self.headers.items()}
             request = Request(self.command, self.path, headers, body, self.client_address[1])
             requests.append(request)
-            if "upgrade" in headers:
+            if headers.get("upgrade", "unsupported") != "unsupported":
                 self._echo(headers["upgrade"])
                 return
             reply = answer(request)

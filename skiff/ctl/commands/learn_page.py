@@ -25,7 +25,8 @@ from websockets.exceptions import ConnectionClosed
 from apiserver.dashboard.front import page
 from component_base.tasks import first_of
 from kubeclient.kubeconfig import KubeConfigError
-from serving.splice import CHUNK, request_head, splice
+from serving.byte_streams import CHUNK, dial_unix
+from serving.http_proxy import proxy_request
 from skiff.ctl.commands.learn import YES, Learner, again, agree_to_cluster
 from skiff.ctl.commands.port_forward import asked, lead
 from skiff.ctl.options import command
@@ -72,9 +73,7 @@ async def _pass_on(
         headers = {name: value for name, value in headers.items() if name not in (b"authorization", b"cookie")}
         if not path.startswith("/learn/"):
             return await lead(session, (reader, writer), method, path, headers)
-        far = await asyncio.open_unix_connection(inner)
-        far[1].write(request_head(method, path, "learn", headers.items()))
-        await splice((reader, writer), far)
+        await proxy_request((reader, writer), await dial_unix(inner), method, path, "learn", headers.items())
     except (OSError, EOFError, ValueError, asyncio.LimitOverrunError, KubeConfigError):
         writer.close()
 

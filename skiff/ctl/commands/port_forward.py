@@ -14,7 +14,8 @@ from websockets.exceptions import ConnectionClosed
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from kubeclient.kubeconfig import KubeConfigError
-from serving.splice import Connection, request_head, splice
+from serving.byte_streams import Connection, dial
+from serving.http_proxy import proxy_request
 from skiff.ctl.failures import Failure
 from skiff.ctl.options import command, names
 from skiff.ctl.pods import pod_named
@@ -155,6 +156,8 @@ async def asked(reader: asyncio.StreamReader) -> tuple[str, str, dict[bytes, byt
         headers[name.lower()] = value.strip() if before is None else before + b"," + value
     # Java's client and others offer h2c each time, and go on with HTTP/1.1 if a server ignores it.
     is_stream = headers.get(b"upgrade", b"").lower().startswith((b"websocket", b"spdy"))
+    if not is_stream:
+        headers.pop(b"upgrade", None)
     return method, path, headers | {b"connection": b"Upgrade" if is_stream else b"close"}
 
 
@@ -162,10 +165,7 @@ async def lead(session: Session, near: Connection, method: str, path: str, heade
     """Passes a request on to the apiserver, with the user's credentials if it has none."""
     config = await session.client.fresh()
     server, tls = urlsplit(config.server), config.ssl_context() if config.server.startswith("https") else None
-    port, name = server.port or (443 if tls else 80), (config.tls_server_name or server.hostname) if tls else None
-    far = await asyncio.open_connection(server.hostname, port, ssl=tls, server_hostname=name)
     own = {key.encode(): value.encode() for key, value in session.client.identity().items()}
     own = {key: value for key, value in own.items() if key.lower() not in headers}
-    headers = {key: value for key, value in (own | headers).items() if key != b"host"}
-    far[1].write(request_head(method, server.path + path, server.netloc, headers.items()))
-    await splice(near, far)
+    backend = await dial(server.hostname or "", server.port or (443 if tls else 80), tls, config.tls_server_name or "")
+    await proxy_request(near, backend, method, server.path + path, server.netloc, (own | headers).items())

@@ -161,6 +161,22 @@ def test_connections_are_upgraded(server: ApiServer, api: httpx.Client, other: H
     assert last(other, f"{ROOT}/x").headers["x-remote-user"] == "admin"
 
 
+def test_a_declined_upgrade_does_not_leave_the_front_proxys_connection_to_the_client(
+    server: ApiServer, api: httpx.Client, other: HttpsServer
+) -> None:
+    del api
+    address = ("127.0.0.1", int(server.url.rpartition(":")[2]))
+    with (
+        socket.create_connection(address, 20) as plain,
+        server.tls().wrap_socket(plain, server_hostname="localhost") as tls,
+    ):
+        first = f"GET {ROOT} HTTP/1.1\r\nHost: x\r\nConnection: Upgrade\r\nUpgrade: unsupported\r\n\r\n"
+        tls.sendall(f"{first}GET /second HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n".encode())
+        response = tls.makefile("rb").read()
+    assert "/second" not in [request.path for request in other.requests]
+    assert b"invalid upgrade response: status code 200" in response
+
+
 def test_discovery_and_openapi_name_it(api: httpx.Client, other: HttpsServer) -> None:
     del other
     groups = [one["name"] for one in api.get("/apis").json()["groups"]]

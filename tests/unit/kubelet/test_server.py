@@ -15,9 +15,9 @@ from kubelet.server.logs import KubeletError, LineFilter, LogOptions, log_option
 from kubelet.server.stats import Sample, Usage, resource_metrics
 from kubelet.server.streams import join
 from kubelet.server.summary import summary
+from serving.byte_streams import Connection
 from serving.delegated import NotAsked, ResourceAttributes
 from serving.health import answer
-from serving.splice import Connection
 
 LINES = [
     b"2026-01-01T00:00:01.5Z stdout F one\n",
@@ -124,18 +124,20 @@ async def test_a_session_is_passed_on_without_credentials() -> None:
 
     async def runtime(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         heads.append(await reader.readuntil(b"\r\n\r\n"))
-        writer.write(b"done")
+        writer.write(b"HTTP/1.1 101 \r\n\r\ndone")
         writer.close()
 
     client: Any = Client()
     headers = [(b"host", b"a"), (b"authorization", b"Bearer x"), (b"upgrade", b"SPDY/3.1"), (b"connection", b"Upgrade")]
     async with await asyncio.start_server(runtime, "127.0.0.1", 0) as server:
         place = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        await join(client, "POST", f"http://{place}/exec/token?x=1", headers)
+        session = asyncio.create_task(join(client, "POST", f"http://{place}/exec/token?x=1", headers))
+        reader, writer = await asyncio.open_connection(sock=client.theirs)
+        assert (await reader.read()).endswith(b"\r\n\r\ndone")
+        writer.close()
+        await session
     lines = ["POST /exec/token?x=1 HTTP/1.1", f"Host: {place}", "upgrade: SPDY/3.1", "connection: Upgrade", "", ""]
     assert heads == ["\r\n".join(lines).encode()]
-    with client.theirs as theirs:
-        assert theirs.recv(100) == b"done"
 
 
 def test_use_is_told_by_container_pod_and_node() -> None:

@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from component_base.clock import Clock, SystemClock
+from component_base.durability import make_directories, sync_directory
 
 #: The types of foreign public keys that we certify.
 PublicKey = ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey
@@ -221,13 +222,14 @@ def write_private(path: Path, content: bytes) -> bool:
 
 
 def write_file(path: Path, content: bytes, mode: int) -> bool:
-    """Writes atomically. At no moment is the file readable by more users than `mode` allows. Returns False if it has
-    this content already: then it stays as it is, so that services can start again on a full disk.
+    """Writes a file atomically and durably. At no moment is it readable by more users than `mode` allows.
+
+    Returns False if it has this content already. It is then left alone, so that components can start on a full disk.
     """
     if path.is_file() and path.read_bytes() == content:
         path.chmod(mode)
         return False
-    path.parent.mkdir(parents=True, exist_ok=True)
+    make_directories(path.parent)
     part = path.with_name(path.name + ".part")
     descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, mode)
     with os.fdopen(descriptor, "wb") as file:
@@ -236,4 +238,5 @@ def write_file(path: Path, content: bytes, mode: int) -> bool:
         file.flush()
         os.fsync(file.fileno())
     part.replace(path)
+    sync_directory(path.parent)
     return True

@@ -34,6 +34,7 @@ disabled_plugins = {json.dumps(disabled)}
 [plugins."{CRI}"]
   sandbox_image = "skiff.local/pause:1"
   restrict_oom_score_adj = true
+  image_pull_with_sync_fs = true
   stream_server_address = "127.0.0.1"
   stream_server_port = "0"
   [plugins."{CRI}".cni]

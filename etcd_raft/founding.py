@@ -22,7 +22,7 @@ from etcd_raft.raft.messages import CHANGES
 from etcd_raft.store import requests
 from etcd_raft.transport.outgoing import PEER
 from etcd_raft.transport.questions import ask
-from etcd_raft.wal.records import Identity
+from etcd_raft.wal.records import RECOVERY, Identity
 from skiff_pb.raft import peer_pb2
 
 log = logging.getLogger(__name__)
@@ -69,6 +69,8 @@ async def establish(settings: StoreSettings, storage: Storage) -> Origin:
             f"{settings.data_dir} holds snapshots but no write-ahead log, so what came after them is lost; remove the "
             "member and add it again with an empty data directory, or restore a backup"
         )
+    if await asyncio.to_thread(storage.watermark.read):
+        raise FoundingError(f"the write-ahead log of {settings.data_dir} is missing; mount its disk, or {RECOVERY}")
     if settings.values["force-new-cluster"]:
         raise FoundingError(f"--force-new-cluster goes on from what a lost cluster left; {settings.data_dir} is empty")
     others = [url for m in members if m.name != settings.name for url in m.peer_urls]

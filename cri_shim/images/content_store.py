@@ -2,13 +2,18 @@
 
 A lease protects everything that a pull or load writes from garbage collection, until an image name refers to it.
 Afterwards the labels on manifests and configs keep their children alive.
+
+containerd syncs its database but not the files that it unpacks. So the filesystem is synced before a layer is committed
+and before a name refers to new blobs, as containerd's own `image_pull_with_sync_fs` does for layers.
 """
 
 import asyncio
 import json
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+import logging
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from itertools import accumulate
+from pathlib import Path
 from typing import Any
 
 from google.protobuf.empty_pb2 import Empty
@@ -16,12 +21,17 @@ from google.protobuf.field_mask_pb2 import FieldMask
 from google.protobuf.message import Message
 
 from component_base.clock import Clock
+from component_base.durability import sync_filesystem
 from component_base.rng import Rng
 from component_base.rpc import Code, RpcError, ignore_missing
+from component_base.tasks import to_thread_to_the_end
 from cri_shim.containerd_client import LEASES, Containerd, service
-from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_build import blob_path, digest_of
+from cri_shim.images.repair import is_intact, parent_directory, repair_layer, replace_blob, top_directory
 from cri_shim.stdio.log_file import timestamp
 from skiff_pb.containerd import containerd_pb2 as pb
+
+logger = logging.getLogger(__name__)
 
 CONTENT = service("Content")
 IMAGES = service("Images")
@@ -37,9 +47,35 @@ def chain_ids(diff_ids: Sequence[str]) -> list[str]:
     return list(accumulate(diff_ids, lambda below, diff_id: digest_of(f"{below} {diff_id}".encode())))
 
 
+@contextmanager
+def _disk_errors() -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        raise RpcError(Code.UNKNOWN, f"cannot write the image to disk: {error}") from error
+
+
+async def _sync(directory: Path) -> None:
+    with _disk_errors():
+        await asyncio.to_thread(sync_filesystem, directory)
+
+
 class ContentStore:
-    def __init__(self, containerd: Containerd, clock: Clock, rng: Rng) -> None:
+    def __init__(self, containerd: Containerd, clock: Clock, rng: Rng, *, repair: bool = False) -> None:
+        """With `repair`, existing blobs and layers are verified and repaired, which takes as long as unpacking them."""
         self._containerd, self.clock, self._rng = containerd, clock, rng
+        self._repair = repair
+        self._root: Path | None = None
+        #: The files of blobs that failed verification, by digest.
+        self._damaged: dict[str, Path] = {}
+        #: The leases under which blobs were written that may not be durable yet.
+        self._unsynced: set[str] = set()
+
+    async def _directory(self) -> Path:
+        """Returns the directory of containerd's content store."""
+        if self._root is None:
+            self._root = Path(await self._containerd.snapshot_root(f"probe-{self._rng.getrandbits(48):012x}")).parent
+        return self._root / "io.containerd.content.v1.content"
 
     @asynccontextmanager
     async def lease(self) -> AsyncIterator[str]:
@@ -51,12 +87,20 @@ class ContentStore:
         try:
             yield lease
         finally:
+            self._unsynced.discard(lease)
             await asyncio.shield(self._containerd.delete_lease(lease))
 
     async def keep(self, digest: str, lease: str) -> bool:
         """Whether the content is here, which the lease then protects."""
         await self._protect("content", digest, lease)
-        return await self.size(digest) is not None
+        if await self.size(digest) is None:
+            return False
+        if self._repair:
+            blob = await self._directory() / blob_path(digest)
+            if not await asyncio.to_thread(is_intact, blob):
+                self._damaged[digest] = blob
+                return False
+        return True
 
     async def _protect(self, kind: str, name: str, lease: str) -> None:
         """Call it before you look whether something is here, or the garbage collector could come in between."""
@@ -102,6 +146,13 @@ class ContentStore:
         self, ref: str, chunks: AsyncIterator[bytes], *, digest: str, size: int, lease: str, offset: int = 0
     ) -> None:
         """Streams into the store; containerd refuses to commit if the bytes do not have the digest."""
+        self._unsynced.add(lease)
+        if digest in self._damaged:
+            with _disk_errors():
+                await replace_blob(self._damaged[digest], chunks, size)
+            del self._damaged[digest]
+            logger.warning("repaired the damaged blob %s", digest)
+            return
 
         async def requests() -> AsyncIterator[Message]:
             position = offset
@@ -157,7 +208,7 @@ class ContentStore:
         chain = chain_ids(diff_ids)
         for index, (name, layer) in enumerate(zip(chain, layers, strict=True)):
             await self._protect(f"snapshots/{self._containerd.snapshotter}", name, lease)
-            if not await self._containerd.has_snapshot(name):
+            if self._repair or not await self._containerd.has_snapshot(name):
                 await self._apply(name, chain[index - 1] if index else "", layer, diff_ids[index], lease)
         if chain:
             label = f"containerd.io/gc.ref.snapshot.{self._containerd.snapshotter}"
@@ -175,7 +226,12 @@ class ContentStore:
             answer = await self._containerd.call(DIFF, "Apply", request, pb.ApplyResponse, timeout=1800.0, lease=lease)
             if answer.applied.digest != diff_id:
                 raise RpcError(Code.DATA_LOSS, f"layer {layer['digest']} unpacks to another content than {diff_id}")
-            await self._containerd.commit_snapshot(name, key, lease)
+            if self._repair and await self._containerd.has_snapshot(name):
+                await self._repair_layer(name, top_directory(mounts), lease)
+                await self._containerd.remove_snapshot(key)
+            else:
+                await _sync(top_directory(mounts))
+                await self._containerd.commit_snapshot(name, key, lease)
         except RpcError as error:
             await self._containerd.remove_snapshot(key)
             if error.code != Code.ALREADY_EXISTS:
@@ -183,6 +239,19 @@ class ContentStore:
         except asyncio.CancelledError:
             await asyncio.shield(self._containerd.remove_snapshot(key))
             raise
+
+    async def _repair_layer(self, name: str, fresh: Path, lease: str) -> None:
+        # containerd reveals the directory of a committed snapshot only in the mounts of a child.
+        key = f"verify-{self._rng.getrandbits(48):012x}"
+        layer = parent_directory(await self._containerd.prepare_snapshot(key, name, lease=lease))
+        await self._containerd.remove_snapshot(key)
+        if layer is None:
+            return
+        with _disk_errors():
+            repaired = await to_thread_to_the_end(repair_layer, layer, fresh)
+        if repaired:
+            await _sync(layer)
+            logger.warning("repaired %d damaged files of layer %s", repaired, name)
 
     # image names
 
@@ -193,6 +262,9 @@ class ContentStore:
         self, name: str, media_type: str, digest: str, size: int, labels: Mapping[str, str], lease: str
     ) -> None:
         """Creates the image name, or points it to this content."""
+        if lease in self._unsynced:
+            await _sync(await self._directory())
+            self._unsynced.discard(lease)
         target = pb.Descriptor(media_type=media_type, digest=digest, size=size)
         image = pb.Image(name=name, labels=dict(labels), target=target)
         try:

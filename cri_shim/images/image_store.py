@@ -24,7 +24,7 @@ class Images:
     def __init__(self, containerd: Containerd, mirrors: Mapping[str, str] | None = None) -> None:
         self.machine = platform.machine()
         self.architecture = GO_ARCHITECTURES.get(self.machine, self.machine)
-        content = ContentStore(containerd, SystemClock(), system_rng())
+        content = ContentStore(containerd, SystemClock(), system_rng(), repair=True)
         self._catalog = ImageCatalog(content, self.architecture)
         loader = ImageLoader(content, self.architecture)
         self.load, self.load_built, self.all = loader.load_archive, loader.load_built, self._catalog.list

@@ -1,6 +1,6 @@
 """A member's data directory: creates and recovers its write-ahead log and snapshot files, and keeps them consistent.
 
-    member/wal/    member/snap/
+    member/wal/    member/snap/    member/watermark
 
 A snapshot is valid only when the log contains a marker for it, so a crash between the two leaves the older state
 intact. Log segments are kept from the *older* of the two latest snapshots on: if the newer one is damaged, the older
@@ -19,9 +19,10 @@ from etcd_raft.ports import Member
 from etcd_raft.raft.membership import Change, ChangeKind, encode_change
 from etcd_raft.raft.messages import NOBODY, EntryKind, HardState, LogEntry, Ready, SnapshotMeta
 from etcd_raft.wal.filesystem import FileSystem
-from etcd_raft.wal.log import SEGMENT_BYTES, WriteAheadLog
-from etcd_raft.wal.records import CorruptionError, Identity, Marker
+from etcd_raft.wal.log import SEGMENT_BYTES, Recovered, WriteAheadLog
+from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, Marker
 from etcd_raft.wal.snapshots import SnapshotFile, SnapshotHeader, SnapshotStore, SnapshotWriter
+from etcd_raft.wal.watermark import Watermark
 
 logger = logging.getLogger(__name__)
 
@@ -41,6 +42,17 @@ class Restart(msgspec.Struct, frozen=True):
         return self.snapshot.header.meta if self.snapshot is not None else SnapshotMeta()
 
 
+def _was_restored(log: Recovered) -> bool:
+    """Returns whether the first snapshot covers only the bootstrap entries, as the one written by `restore` does.
+
+    Its keys were never in the log, so replaying the log from index 1 cannot replace it.
+    """
+    if not log.markers or log.markers[0].term != 1:
+        return False
+    covered = [entry for entry in log.entries if entry.index <= log.markers[0].index]
+    return bool(covered) and all(entry.kind == EntryKind.MEMBERSHIP for entry in covered)
+
+
 class Storage:
     def __init__(
         self, filesystem: FileSystem, directory: str, segment_bytes: int = SEGMENT_BYTES, wal_directory: str = ""
@@ -49,6 +61,7 @@ class Storage:
         self._segment_bytes = segment_bytes
         self._wal_directory = wal_directory or os.path.join(directory, "member", "wal")
         self._snap_directory = os.path.join(directory, "member", "snap")
+        self.watermark = Watermark(filesystem, os.path.join(directory, "member", "watermark"))
         #: Set by `create` and `open`.
         self.wal: WriteAheadLog
         self.snapshots: SnapshotStore
@@ -70,7 +83,7 @@ class Storage:
         """Creates a new member. The log of a new cluster begins by adding its members, the same on all of them."""
         self._identity = identity
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
-        self.wal = WriteAheadLog.create(self._fs, self._wal_directory, identity, self._segment_bytes)
+        self.wal = WriteAheadLog.create(self._fs, self._wal_directory, identity, self._segment_bytes, self.watermark)
         return self._found(bootstrap)
 
     def _found(self, bootstrap: Sequence[Member]) -> Restart:
@@ -92,7 +105,7 @@ class Storage:
         self.snapshots = SnapshotStore(self._fs, self._snap_directory)
         files = self.snapshots.files()
         newest = files[0][0] if files else 0
-        self.wal, found = WriteAheadLog.open(self._fs, self._wal_directory, self._segment_bytes, newest)
+        self.wal, found = WriteAheadLog.open(self._fs, self._wal_directory, self._segment_bytes, newest, self.watermark)
         self._identity = found.identity
         if found.cut_bytes:
             logger.warning("cut a torn, never acknowledged tail of %d bytes off the write-ahead log", found.cut_bytes)
@@ -110,16 +123,23 @@ class Storage:
         base = snapshot.header.meta.index if snapshot is not None else 0
         if base < newest:  # the newest file was damaged or not marked yet, so entries before it are needed
             self.wal.close()
-            self.wal, found = WriteAheadLog.open(self._fs, self._wal_directory, self._segment_bytes, base)
+            self.wal, found = WriteAheadLog.open(
+                self._fs, self._wal_directory, self._segment_bytes, base, self.watermark
+            )
         if snapshot is not None and snapshot.header.identity != found.identity:
             raise CorruptionError(f"{snapshot.path}: the snapshot belongs to another member")
+        if snapshot is None and _was_restored(found):
+            reason = problems[-1] if problems else f"{self._snap_directory}: the file is missing"
+            raise CorruptionError(f"the snapshot with the restored data is corrupt: {reason}; {RECOVERY}")
         entries = tuple(entry for entry in found.entries if entry.index > base)
         reaches = entries[-1].index if entries else base
         if (entries and entries[0].index != base + 1) or max(last_marked, found.hard_state.commit) > reaches:
             reason = (
                 problems[0] if problems else f"entries up to {max(last_marked, found.hard_state.commit)} are missing"
             )
-            raise CorruptionError(f"{self._wal_directory}: the log does not continue snapshot {base}: {reason}")
+            raise CorruptionError(
+                f"{self._wal_directory}: the log does not continue snapshot {base}: {reason}; {RECOVERY}"
+            )
         return Restart(found.identity, snapshot, found.hard_state, entries, found.bare)
 
     def take_over(self, restart: Restart, changes: Sequence[Change], request: bytes) -> Restart:

@@ -17,7 +17,8 @@ from component_base.failpoints import failpoint
 from etcd_raft.raft.messages import CHANGES, HardState, LogEntry
 from etcd_raft.wal import records
 from etcd_raft.wal.filesystem import File, FileSystem
-from etcd_raft.wal.records import CorruptionError, Identity, Marker
+from etcd_raft.wal.records import RECOVERY, CorruptionError, Identity, Marker
+from etcd_raft.wal.watermark import Watermark
 
 SEGMENT_BYTES = 16 << 20
 #: Zeros are written so many bytes ahead of the frames. A segment has its room on the disk from the start, but the file
@@ -98,7 +99,8 @@ class _Replay:
 
 
 class WriteAheadLog:
-    def __init__(self, filesystem: FileSystem, directory: str, segment_bytes: int = SEGMENT_BYTES) -> None:
+    def __init__(self, filesystem: FileSystem, directory: str, segment_bytes: int, watermark: Watermark | None) -> None:
+        self._watermark = watermark
         self._fs = filesystem
         self._directory = directory
         self._segment_bytes = segment_bytes
@@ -123,9 +125,14 @@ class WriteAheadLog:
 
     @classmethod
     def create(
-        cls, filesystem: FileSystem, directory: str, identity: Identity, segment_bytes: int = SEGMENT_BYTES
+        cls,
+        filesystem: FileSystem,
+        directory: str,
+        identity: Identity,
+        segment_bytes: int = SEGMENT_BYTES,
+        watermark: Watermark | None = None,
     ) -> "WriteAheadLog":
-        log = cls(filesystem, directory, segment_bytes)
+        log = cls(filesystem, directory, segment_bytes, watermark)
         filesystem.make_directory(directory)
         log._identity = identity
         log._start_segment(number=0)
@@ -135,14 +142,19 @@ class WriteAheadLog:
 
     @classmethod
     def open(
-        cls, filesystem: FileSystem, directory: str, segment_bytes: int = SEGMENT_BYTES, after: int = 0
+        cls,
+        filesystem: FileSystem,
+        directory: str,
+        segment_bytes: int = SEGMENT_BYTES,
+        after: int = 0,
+        watermark: Watermark | None = None,
     ) -> "tuple[WriteAheadLog, Recovered]":
         """Prepares the last segment for new frames. Raises CorruptionError.
 
         Does not read segments that have only entries before `after`, the last one in a snapshot: if its term is
         another in the log, the snapshot has replaced what follows there.
         """
-        log = cls(filesystem, directory, segment_bytes)
+        log = cls(filesystem, directory, segment_bytes, watermark)
         log._segments = log._list_segments()
         replay = _Replay(2 * segment_bytes)
         cut = 0
@@ -151,6 +163,11 @@ class WriteAheadLog:
             cut = log._replay_segment(segment, replay, is_last=segment is log._segments[-1])
         if replay.identity is None:
             raise CorruptionError(f"{log._segments[0].path}: offset 0: the segment does not say whose log it is")
+        if watermark is not None and (durable := watermark.read()) >= log._sequence:
+            raise CorruptionError(
+                f"{log._segments[-1].path}: offset {log._offset}: the write-ahead log is corrupt: it ends at frame "
+                f"{log._sequence - 1}, but {watermark.path} shows that frame {durable} was durable; {RECOVERY}"
+            )
         log._identity, log._hard_state = replay.identity, replay.hard_state
         log._marker = max(replay.markers.values(), key=lambda m: m.index, default=Marker(0, 0))
         log._last_index = max(log._marker.index, replay.entries[-1].index if replay.entries else 0)
@@ -229,8 +246,7 @@ class WriteAheadLog:
             proof = f"an intact frame follows at offset {offset + later}" if later else "later segments follow"
             proof = "the segment's first frame" if is_first_frame else proof
             raise CorruptionError(
-                f"{segment.path}: offset {offset}: checksum mismatch in data that was durable ({proof}); "
-                "remove the member and add it again with an empty data directory, or restore a backup"
+                f"{segment.path}: offset {offset}: checksum mismatch in data that was durable ({proof}); {RECOVERY}"
             )
         self._offset = offset
         return len(rest)
@@ -273,6 +289,8 @@ class WriteAheadLog:
             if hard_state is not None:
                 parts.append(records.encode_hard_state(hard_state))
             self._write(b"".join(parts), meanwhile)
+            if self._watermark is not None:
+                self._watermark.advance(self._sequence - 1)
         except OSError:
             self.failed = True
             raise
@@ -332,6 +350,8 @@ class WriteAheadLog:
         return removed
 
     def close(self) -> None:
+        if self._watermark is not None:
+            self._watermark.close()
         if self._file is not None:
             self._file.close()
             self._file = None

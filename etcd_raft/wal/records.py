@@ -28,6 +28,8 @@ MAGIC_BYTES = MAGIC.to_bytes(4, "little")
 ALIGNMENT = 8
 MAX_FRAME = 1 << 30
 VERSION = 1
+#: What to do about a CorruptionError.
+RECOVERY = "remove the member and add it again with an empty data directory, or restore a backup"
 
 _HEADER = struct.Struct("<IIQI")
 _SEQUENCE = struct.Struct("<Q")

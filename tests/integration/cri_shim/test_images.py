@@ -474,3 +474,22 @@ async def test_a_removed_image_does_not_hurt_its_containers(shim: Node, registry
     assert (await shim.exec(container, "/bin/busybox", "echo", "alive")).stdout == b"alive\n"
     assert (await shim.status(container)).state == cri.CONTAINER_RUNNING
     await shim.remove(sandbox)
+
+
+async def test_loading_again_repairs_damaged_layers_and_blobs(shim: Node, tmp_path: Path) -> None:
+    files = [FileEntry("/damaged/emptied", b"one "), FileEntry("/damaged/flipped", b"two ")]
+    layers = [[*busybox_layer(), *files], [FileEntry("/damaged/missing", b"three")]]
+    command = ["/bin/sh", "-c", "/bin/busybox cat /damaged/*"]
+    image = build_image("skiff.local/damaged:1", layers, {"Cmd": command}, "amd64")
+    (tmp_path / "image.tar").write_bytes(oci_archive(image))
+    root = shim.folder / "root"
+    async with open_images(f"unix://{shim.containerd_socket}") as images:
+        await images.load(str(tmp_path / "image.tar"))
+        unpacked = {file.name: file for file in root.glob("*/snapshots/*/fs/damaged/*")}
+        unpacked["emptied"].write_bytes(b"")
+        unpacked["flipped"].write_bytes(b"twn ")
+        unpacked["missing"].unlink()
+        for digest in image.blobs:
+            (root / "io.containerd.content.v1.content/blobs" / digest.replace(":", "/")).write_bytes(b"")
+        await images.load(str(tmp_path / "image.tar"))
+    assert "one two three" in await run_once(shim, image.name)

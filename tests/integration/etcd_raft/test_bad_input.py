@@ -62,6 +62,7 @@ def _lose_the_log(folder: Path) -> None:
     ("damage", "sentence"),
     [
         (_flip_a_byte, "checksum mismatch in data that was durable"),
+        (lambda folder: shutil.rmtree(folder / "member" / "wal"), "is missing; mount its disk"),
         (_lose_the_log, "holds snapshots but no write-ahead log"),
     ],
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from unittest.mock import patch
 
 import pytest
@@ -196,3 +197,36 @@ def test_a_large_snapshot_is_synced_in_parts() -> None:
         for _ in range(20):
             writer.write(bytes(1 << 20))
     assert file.sync.call_count == 2
+
+
+@pytest.mark.parametrize("damage", ["removed", "emptied", "truncated", "zeroed end", "first bit", "last bit"])
+@pytest.mark.parametrize("snapshots", [(), (2,), (2, 50), (50, 95)], ids=["none", "restored", "restored+1", "two"])
+def test_damage_to_any_file_gives_all_data_or_a_corruption_error(damage: str, snapshots: tuple[int, ...]) -> None:
+    original = SimulatedDisk()
+    storage = filled(original, 100)
+    for index in snapshots:
+        snap(storage, index)
+    storage.wal.append(HardState(1, 0, 101), [LogEntry(101, 1, b"last")])
+    for path in original.names:
+        disk = copy.deepcopy(original)
+        content = disk.names[path].now
+        used = len(content.rstrip(b"\0"))
+        match damage:
+            case "removed":
+                disk.remove(path)
+            case "emptied":
+                content.clear()
+            case "truncated":
+                del content[used // 2 :]
+            case "zeroed end":
+                content[used // 2 :] = bytes(len(content) - used // 2)
+            case _:
+                content[0 if damage == "first bit" else used - 1] ^= 1
+        before = {name: disk.read(name) for name in disk.names}
+        try:
+            restart = Storage(disk, "/data", 4096).open(FOUNDERS)
+        except CorruptionError:
+            assert {name: disk.read(name) for name in disk.names} == before, "a failed start changed the files"
+            continue
+        assert [entry.index for entry in restart.entries] == list(range(restart.meta.index + 1, 102)), path
+        assert restart.snapshot is not None or 2 not in snapshots, f"{path}: the restored data are gone"

@@ -19,6 +19,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from apimachinery import Obj
+from component_base.durability import synced_cache
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import Images
 
@@ -79,10 +80,18 @@ class Builder:
         self._caches.mkdir(parents=True, exist_ok=True)
         disk = shutil.disk_usage(self.folder)
         if disk.used > MOST_USED * disk.total:
-            self._buildah("rm", "--all")  # what builds have left that were killed
-            self._buildah("rmi", "--all", "--force")
-            shutil.rmtree(self._caches)
-            self._caches.mkdir()
+            self._discard_cache()
+        # buildah does not sync its layers: after a power loss, it would build on empty files.
+        with synced_cache(self.folder, self._discard_cache):
+            self._run_build(name, bases, flags, made)
+
+    def _discard_cache(self) -> None:
+        self._buildah("rm", "--all")  # what builds have left that were killed
+        self._buildah("rmi", "--all", "--force")
+        shutil.rmtree(self._caches)
+        self._caches.mkdir()
+
+    def _run_build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], made: Path) -> None:
         # An OCI layout whose blobs are containerd's own files.
         (layout := made / "layout").mkdir()
         (layout / "blobs").symlink_to(self.containerd / "io.containerd.content.v1.content" / "blobs")

@@ -35,7 +35,7 @@ async def test_a_lone_member_applies_while_the_disk_writes_and_answers_afterward
         asked = asyncio.ensure_future(node.propose(b"a"))
         crew.disks[1].before = lambda kind: seen.append((kind, len(lines), asked.done()))
         assert await asked == 1
-        assert seen == [("write", 0, False), ("sync", 1, False)]
+        assert seen == [("write", 0, False), ("sync", 1, False), ("write", 1, False)]  # WAL, then watermark
 
 
 async def test_nobody_sees_what_a_lone_member_has_applied_but_could_not_write() -> None:

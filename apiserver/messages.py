@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from apiserver.ports import Scope
 from apiserver.request.head import TOKEN_PROTOCOL
+from serving.byte_streams import ClientStream
 
 if TYPE_CHECKING:
     from websockets.server import ServerProtocol
@@ -71,6 +72,13 @@ class MessageAnswer:
             self._protocol.send_close(1000)
             await self._flush()
             self._writer.close()
+
+    async def finish(self, *, is_complete: bool) -> None:
+        """Closes once a slow client has read everything; with code 1011 if the response is truncated."""
+        if self._protocol.close_sent is None and not self._writer.is_closing():
+            self._protocol.send_close(1000 if is_complete else 1011)
+            await self._flush()
+        await ClientStream((self._reader, self._writer)).finish()
 
     async def _begin(self) -> None:
         from websockets.datastructures import Headers

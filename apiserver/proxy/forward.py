@@ -106,14 +106,14 @@ def forwarded(headers: Iterable[tuple[bytes, bytes]]) -> Headers:
     return without(headers, DROPPED, DROPPED_PREFIXES, TOKEN_PROTOCOL)
 
 
-async def while_present(receive: Receive, work: Coroutine[Any, Any, None]) -> None:
-    """Runs `work` and cancels it when the client disconnects. Read the request's body first."""
+async def while_present(receive: Receive, work: Coroutine[Any, Any, Any]) -> Any:
+    """Returns the result of `work`, or cancels it and returns None when the client disconnects. Read the body first."""
 
     async def gone() -> None:
         while (await receive())["type"] != "http.disconnect":
             pass
 
-    await first_of(work, gone())
+    return await first_of(work, gone())
 
 
 async def upgrade(transport: Transport, target: ProxyTarget, scope: Scope) -> None:

@@ -25,16 +25,16 @@ async def answer(
 ) -> None:
     if scope["method"] != "GET":
         raise errors.method_not_allowed()
-    in_messages = wants_messages(scope)
-    if in_messages:
-        send = MessageAnswer(scope, (BINARY, BASE64)).send
+    websocket = MessageAnswer(scope, (BINARY, BASE64)) if wants_messages(scope) else None
+    if websocket is not None:
+        send, receive = websocket.send, websocket.receive
     query = kubelet_query(call.name, call.query)
     asked = dict(reversed(call.query))
     pod = await locator.pod(call.namespace, call.name)
     container = choose_container(pod, asked.get("container", ""))
     node = pod["spec"].get("nodeName")
     if not node:
-        await start(send, 200 if in_messages else 204)
+        await start(send, 200 if websocket else 204)
         await send({"type": "http.response.body", "body": b""})
         return
     target = await locator.kubelet(node)
@@ -51,8 +51,11 @@ async def answer(
         if not 200 <= response.status_code <= 206:
             raise await refusal(response, call.name)
         await start(send)
-        pumping = _pump(response, send)
-        await (pumping if in_messages else while_present(receive, pumping))
+        is_complete = await while_present(receive, _pump(response, send))
+        if websocket is not None:
+            await websocket.finish(is_complete=bool(is_complete))
+        elif is_complete:  # otherwise the response lacks its end, which tells the client that the log is truncated
+            await send({"type": "http.response.body", "body": b""})
     except ConnectionError:
         pass  # the client has disconnected
     finally:
@@ -65,13 +68,14 @@ async def start(send: Send, status: int = 200) -> None:
     await send({"type": "http.response.start", "status": status, "headers": headers})
 
 
-async def _pump(response: httpx.Response, send: Send) -> None:
+async def _pump(response: httpx.Response, send: Send) -> bool:
+    """Copies the log. Returns False if the connection to the kubelet was lost before its end."""
     try:
         async for chunk in response.aiter_bytes():
             await send({"type": "http.response.body", "body": chunk, "more_body": True})
     except httpx.TransportError:
-        pass  # the kubelet has disconnected: the answer ends here
-    await send({"type": "http.response.body", "body": b""})
+        return False
+    return True
 
 
 async def refusal(response: httpx.Response, name: str) -> errors.StatusError:

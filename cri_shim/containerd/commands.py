@@ -165,7 +165,7 @@ async def _pump(reader: FifoReader, sink: Sink) -> None:
 
 
 async def _copy_output(subscriber: Subscriber, channels: CommandChannels) -> None:
-    while (item := await subscriber.queue.get()) is not None:
+    while (item := await subscriber.get()) is not None:
         await channels.say(*item)
-    if subscriber.dropped:
-        raise RuntimeError("the client is too slow for the container's output; the rest is in the container's log")
+    if subscriber.failure:
+        raise RuntimeError(f"{subscriber.failure}; the rest is in the container's log")

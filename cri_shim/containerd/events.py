@@ -14,6 +14,7 @@ from cri_shim.containerd.containers import ContainerdContainers
 from cri_shim.containerd_client import MARK_TOPIC, Containerd
 from cri_shim.core import Core, Running
 from cri_shim.records import ContainerRecord
+from cri_shim.stdio.container_io import ContainerIO
 from skiff_pb.containerd import containerd_pb2 as pb
 
 logger = logging.getLogger(__name__)
@@ -98,6 +99,8 @@ class ContainerdEvents:
             record = core.store.containers.get(container_id)
             if record is None or record.finished_at or not record.started_at:
                 return
+            if isinstance(running.io, ContainerIO):
+                running.io.process_exited()
             if not record.oom_killed:
                 sandbox = core.store.sandboxes.get(record.sandbox_id)
                 parent = sandbox.pod_config().linux.cgroup_parent if sandbox else ""

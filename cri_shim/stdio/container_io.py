@@ -1,13 +1,14 @@
 """Reads a running container's output from FIFOs, and writes it to its log file and to attached clients.
 
-The log file is written here, line by line in CRI's format. Attached clients get raw bytes through bounded queues; a
-client that is too slow is disconnected, because the container must not wait for a terminal.
+The log file is written here, line by line in CRI's format. Attached clients get raw bytes through bounded queues. As
+with containerd, the container waits for a slow client. A client that stops reading is disconnected with an error.
 """
 
 import asyncio
 import logging
 import os
 import shutil
+from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import groupby
 from operator import itemgetter
@@ -18,7 +19,10 @@ from cri_shim.stdio.log_file import LogFile, LogFramer, LogSpool
 
 logger = logging.getLogger(__name__)
 
+#: Reading pauses while a client has this many pieces of output queued, each of at most 64 KiB.
 BACKLOG = 128
+#: How long the container waits for a client that takes nothing.
+STALL_SECONDS = 60.0
 DRAIN_SECONDS = 2.0
 #: As many pieces of earlier output as fit into a new client's queue.
 EARLY_PIECES = BACKLOG // 2
@@ -27,13 +31,20 @@ EARLY_PIECES = BACKLOG // 2
 class Subscriber:
     """One attached client's queue; None marks the end."""
 
-    def __init__(self) -> None:
+    def __init__(self, on_progress: Callable[[], None]) -> None:
+        self._on_progress = on_progress
         self.queue: asyncio.Queue[tuple[str, bytes] | None] = asyncio.Queue()
-        self.dropped = False
+        #: Why the output ends before the container does.
+        self.failure = ""
 
     def put(self, item: tuple[str, bytes] | None) -> None:
-        self.dropped = item is not None and self.queue.qsize() >= BACKLOG
-        self.queue.put_nowait(None if self.dropped else item)
+        self.queue.put_nowait(item)
+
+    async def get(self) -> tuple[str, bytes] | None:
+        """Returns the next piece of output with the name of its stream."""
+        item = await self.queue.get()
+        self._on_progress()
+        return item
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,6 +70,9 @@ class ContainerIO:
         self._greets = greet
         self._stdin: FifoWriter | None = None
         self.drained = asyncio.Event()
+        self._backlog = BACKLOG
+        #: Runs while reading is paused for a slow client.
+        self._stall_timer: asyncio.TimerHandle | None = None
 
     def prepare(self) -> None:
         """Creates the FIFOs if they do not exist yet, and opens the log."""
@@ -90,7 +104,7 @@ class ContainerIO:
 
     def subscribe(self, heard: int = -1) -> Subscriber:
         """`heard`: how far the client has read the log already, in bytes; kubectl does so since 1.36."""
-        subscriber = Subscriber()
+        subscriber = Subscriber(self._apply_backpressure)
         if self._greets:
             self._greets = False
             unfinished = ((one.name, one.framer.pending) for one in self._readers.values())
@@ -106,6 +120,33 @@ class ContainerIO:
 
     def unsubscribe(self, subscriber: Subscriber) -> None:
         self._subscribers.discard(subscriber)
+        self._apply_backpressure()
+
+    def process_exited(self) -> None:
+        """Makes room for what is still in the pipes, which containerd closes when the task is deleted."""
+        self._backlog = 2 * BACKLOG
+        self._apply_backpressure()
+
+    def _slow_subscribers(self) -> list[Subscriber]:
+        return [one for one in self._subscribers if one.queue.qsize() >= self._backlog]
+
+    def _apply_backpressure(self) -> None:
+        loop, must_pause = asyncio.get_running_loop(), bool(self._slow_subscribers())
+        if must_pause and self._stall_timer is None:
+            self._stall_timer = loop.call_later(STALL_SECONDS, self._drop_slow_subscribers)
+            for descriptor in self._readers:
+                loop.remove_reader(descriptor)
+        elif not must_pause and self._stall_timer is not None:
+            self._stall_timer.cancel()
+            self._stall_timer = None
+            for descriptor in self._readers:
+                loop.add_reader(descriptor, self._readable, descriptor)
+
+    def _drop_slow_subscribers(self) -> None:
+        for subscriber in self._slow_subscribers():
+            subscriber.failure = "the client is too slow for the container's output"
+            subscriber.put(None)
+            self.unsubscribe(subscriber)
 
     async def write_stdin(self, data: bytes) -> None:
         if not self.stdin_path:
@@ -121,6 +162,7 @@ class ContainerIO:
 
     async def wait_drained(self, timeout: float = DRAIN_SECONDS) -> None:
         """Returns when all is in the log, or after `timeout`: a background process may keep the pipe open."""
+        self.process_exited()
         try:
             async with asyncio.timeout(timeout):
                 await self.drained.wait()
@@ -129,6 +171,7 @@ class ContainerIO:
 
     def close(self, *, remove: bool = False) -> None:
         """An unfinished line is kept for the shim's next start; with `remove` it is written now."""
+        self._drop_slow_subscribers()
         for descriptor in list(self._readers):
             self._finish(descriptor, to_be_continued=not remove)
         self.close_stdin()
@@ -148,8 +191,8 @@ class ContainerIO:
         self._write(stream, data)
         for subscriber in list(self._subscribers):
             subscriber.put((stream.name, data))
-            if subscriber.dropped:
-                self._subscribers.discard(subscriber)
+        if self._subscribers:
+            self._apply_backpressure()
 
     def _write(self, stream: ContainerOutput, data: bytes) -> None:
         self._log.append(stream.framer.feed(data, int(self._clock.now() * 1e9)))
@@ -165,6 +208,8 @@ class ContainerIO:
         stream.spool.close()
         if not self._readers:
             for subscriber in self._subscribers:
+                if to_be_continued:
+                    subscriber.failure = "the container runtime is shutting down"
                 subscriber.put(None)
             self._subscribers.clear()
             self.drained.set()

@@ -144,12 +144,18 @@ async def spdy_channels(session: SpdySession, wanted: WantedChannels, version: s
             else:
                 await stream.reset()
 
+    # client-go takes an empty error stream for exit code 0, even if the connection was lost. With the first byte of the
+    # Status sent ahead, it finds incomplete JSON in that case, and fails.
+    sent_ahead = b"{" if version.startswith("v4") else b""
+    if sent_ahead:
+        await streams["error"].write(sent_ahead)
+
     async def finish(status: bytes) -> None:
         for name in ("stdout", "stderr"):
             if name in streams:
                 await streams[name].finish()
         if status:
-            await streams["error"].write(status)
+            await streams["error"].write(status.removeprefix(sent_ahead))
         await streams["error"].finish()
 
     channels = CommandChannels(

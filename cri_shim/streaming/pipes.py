@@ -4,6 +4,8 @@ import asyncio
 import base64
 import binascii
 import contextlib
+import socket
+import struct
 from collections.abc import Sequence
 from typing import Protocol
 
@@ -18,24 +20,17 @@ MAX_MESSAGE = 16 << 20
 #: What upstream's programs put into one message. Some clients, such as kr8s, refuse messages over 64 KiB.
 PIECE = 32 << 10
 PROTOCOL_HEADER = "Sec-WebSocket-Protocol"
-LINGER_SECONDS = 5.0
+#: kubectl disconnects after a minute without a pong, and the responses to its pings queue behind megabytes of output if
+#: it reads slowly. So an unsolicited pong (RFC 6455, 5.5.3) follows every so many bytes.
+PONG_INTERVAL_BYTES = 128 << 10
 
 
-async def part(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Closes a connection whose other side may still be sending, for example when a command ends before its input.
-
-    Closing a socket with unread input resets the connection, and the other side may lose data that it has not read yet,
-    such as the command's status. So we close only our direction first, and read and drop further input until the other
-    side closes, too.
-    """
-    try:
-        with contextlib.suppress(OSError, RuntimeError, TimeoutError):
-            writer.write_eof()
-            async with asyncio.timeout(LINGER_SECONDS):
-                while await reader.read(READ_SIZE):
-                    pass
-    finally:
-        writer.close()
+def reset(writer: asyncio.StreamWriter) -> None:
+    """Aborts a connection that is still open with a TCP reset: the peer sees an error instead of end of file."""
+    if not writer.is_closing():
+        with contextlib.suppress(OSError):
+            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        writer.transport.abort()
 
 
 async def write(writer: asyncio.StreamWriter, data: bytes) -> None:
@@ -53,7 +48,7 @@ class BytePipe(Protocol):
     async def send(self, data: bytes) -> None: ...
 
     async def close(self) -> None:
-        """Sends nothing more. The code that accepted the connection closes it with `part`."""
+        """Sends nothing more. The code that accepted the connection closes it."""
 
 
 class ConnectionPipe:
@@ -86,6 +81,7 @@ class WebSocketPipe:
         self._parts: list[bytes] = []
         self.subprotocol: str | None = None
         self._sending = asyncio.Lock()
+        self._bytes_since_pong = 0
 
     async def accept(self, head: bytes, subprotocols: Sequence[str]) -> bool:
         """Answers the handshake in `head`; returns False if it was refused."""
@@ -141,6 +137,10 @@ class WebSocketPipe:
 
     async def send(self, data: bytes) -> None:
         self._protocol.send_binary(data)
+        self._bytes_since_pong += len(data)
+        if self._bytes_since_pong >= PONG_INTERVAL_BYTES and self.subprotocol == "v5.channel.k8s.io":
+            self._bytes_since_pong = 0
+            self._protocol.send_pong(b"")
         await self._flush()
 
     async def send_on(self, channel: int, data: bytes) -> None:

@@ -5,20 +5,19 @@ their request id. WebSocket channels: the ports are named up front and each has 
 """
 
 import contextlib
-import logging
 import struct
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Sequence
 
 from component_base.tasks import first_of
 from cri_shim.groups import side_tasks
-from cri_shim.streaming.pipes import READ_SIZE, WebSocketPipe, write
+from cri_shim.streaming.pipes import READ_SIZE, WebSocketPipe, reset, write
 from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
-
-logger = logging.getLogger(__name__)
 
 Connect = Callable[[int], Awaitable[tuple[StreamReader, StreamWriter]]]
 TUNNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io"
+#: A stream header of skiffctl: the upload goes on after the pod's end of file. kubectl ends the connection there.
+HALF_CLOSE = "skiff-half-close"
 WEBSOCKET_VERSIONS = (TUNNEL_PROTOCOL, "v4.channel.k8s.io", "v4.base64.channel.k8s.io")
 
 
@@ -60,22 +59,31 @@ async def _forward_pair(data: SpdyStream, error: SpdyStream, connect: Connect) -
 
 
 async def _copy(data: SpdyStream, error: SpdyStream, reader: StreamReader, writer: StreamWriter) -> None:
-    """Returns when the pod has closed the connection."""
+    """Returns when the pod has closed the connection. If the client is lost before, the pod sees a reset."""
 
-    async def upstream() -> None:
-        with contextlib.suppress(ConnectionError, RuntimeError):
+    async def upload() -> bool:
+        with contextlib.suppress(OSError, RuntimeError):
             while chunk := await data.read():
                 await write(writer, chunk)
-            writer.write_eof()
+            if data.is_complete:
+                writer.write_eof()
+                return True
+        return False
 
-    with contextlib.closing(writer):
+    try:
         async with side_tasks() as start:
-            start(upstream())
-            try:
-                while chunk := await reader.read(READ_SIZE):
-                    await data.write(chunk)
-            except ConnectionError as failure:
-                await error.write(str(failure).encode())
+            uploading = start(upload())
+            while chunk := await reader.read(READ_SIZE):
+                await data.write(chunk)
+            if HALF_CLOSE in data.headers:
+                await data.finish()
+                if not await uploading:
+                    raise BrokenPipeError("the pod closed the connection before it had read everything")
+        writer.close()
+    except ConnectionError as failure:
+        await error.write(str(failure).encode())
+    finally:
+        reset(writer)
 
 
 async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], connect: Connect) -> None:
@@ -91,7 +99,7 @@ async def serve_websocket_channels(pipe: WebSocketPipe, ports: Sequence[int], co
             while chunk := await reader.read(READ_SIZE):
                 await pipe.send_on(channel, chunk)
         except ConnectionError as failure:
-            logger.debug("port-forward channel %d ended: %s", channel, failure)
+            await pipe.send_on(channel + 1, f"error forwarding port {ports[channel // 2]}: {failure}".encode())
 
     async def upstream() -> None:
         while message := await pipe.receive_on():

@@ -31,13 +31,16 @@ from cri_shim.streaming.channels import (
     status_bytes,
     websocket_channels,
 )
-from cri_shim.streaming.pipes import BytePipe, ConnectionPipe, WebSocketPipe, part
+from cri_shim.streaming.pipes import BytePipe, ConnectionPipe, WebSocketPipe
 from cri_shim.streaming.spdy_session import SpdySession
+from serving.byte_streams import CLIENT_LINGER_SECONDS, ClientStream
 
 logger = logging.getLogger(__name__)
 
 TOKEN_LIFETIME = 60.0
 MAX_TOKENS = 1000
+#: How long a client without a valid token may take to read the error.
+REJECTED_LINGER_SECONDS = 5.0
 MAX_HEAD = 64 << 10
 
 
@@ -103,6 +106,7 @@ class StreamingServer:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         wire = ConnectionPipe(reader, writer)
+        linger = REJECTED_LINGER_SECONDS
         try:
             async with asyncio.timeout(30):
                 head = await _read_head(reader)
@@ -117,10 +121,12 @@ class StreamingServer:
                 await self._spdy(head, ticket, wire)
             else:
                 await _refuse(wire, 400, "the request does not ask to upgrade to SPDY/3.1 or websocket")
+            if ticket is not None:
+                linger = CLIENT_LINGER_SECONDS
         except (ConnectionError, TimeoutError, WebSocketException) as error:
             logger.debug("a streaming connection ended: %s", error)
         finally:
-            await part(reader, writer)
+            await ClientStream((reader, writer)).finish(linger)
 
     def _take(self, path: str) -> Ticket | None:
         path, _, query = path.partition("?")

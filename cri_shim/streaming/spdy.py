@@ -80,6 +80,10 @@ class SpdyConnection:
         self._inflate = zlib.decompressobj(zdict=DICTIONARY)
         self._deflate = zlib.compressobj(level=6, zdict=DICTIONARY)
 
+    @property
+    def unsent_frames(self) -> int:
+        return len(self._output)
+
     def take_output(self) -> bytes:
         output = b"".join(self._output)
         self._output.clear()
@@ -143,7 +147,7 @@ class SpdyConnection:
         if kind in (SYN_REPLY, HEADERS):
             # Decompressed even if nobody needs the headers: all blocks share the compression state.
             self._decompress(body[4:])
-            return [StreamData(stream_id, b"", True)] if flags & FLAG_FIN else []
+            return [StreamData(stream_id, b"", bool(flags & FLAG_FIN))]
         if kind == RST_STREAM:
             self._open.discard(stream_id)
             return [StreamReset(stream_id, struct.unpack_from(">I", body, 4)[0] if len(body) >= 8 else 0)]

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from cri_shim.streaming.pipes import BytePipe
+from cri_shim.streaming.pipes import READ_SIZE, BytePipe
 from cri_shim.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, StreamData, StreamOpened, StreamReset
 
 
@@ -16,8 +16,9 @@ class Input:
         self._has_ended = False
 
     async def put(self, data: bytes) -> None:
-        if data and not self._has_ended:
-            await self._parts.put(data)
+        for start in range(0, len(data), READ_SIZE):  # so that the queue's length bounds its bytes
+            if not self._has_ended:
+                await self._parts.put(data[start : start + READ_SIZE])
 
     def end(self) -> None:
         self._has_ended = True
@@ -37,6 +38,10 @@ class SpdyStream:
         self.incoming = Input()
         #: Set when the peer wants nothing more in either direction.
         self.was_reset = asyncio.Event()
+        #: Set by the peer's first frame on a stream that we have opened.
+        self.was_accepted = asyncio.Event()
+        #: Whether the peer has sent FIN. If reading ends without it, the stream was reset or the connection lost.
+        self.is_complete = False
         self._ended = self._finished = False
 
     async def read(self) -> bytes:
@@ -90,9 +95,13 @@ class SpdySession:
         """Reads until the peer disconnects; then all streams end."""
         try:
             while data := await self._pipe.receive():
-                for event in self.connection.receive(data):
+                unsent = self.connection.unsent_frames
+                events = self.connection.receive(data)
+                # Only for responses: if both peers stopped reading while their writers wait, neither would go on.
+                if self.connection.unsent_frames > unsent:
+                    await self.flush()
+                for event in events:
                     await self._handle(event)
-                await self.flush()
         except SpdyError:
             self.connection.go_away(PROTOCOL_ERROR)
             await self.flush()
@@ -129,13 +138,17 @@ class SpdySession:
                 stream = SpdyStream(self, stream_id, headers)
                 self._streams[stream_id] = stream
                 if finished:
+                    stream.is_complete = True
                     stream.incoming.end()
                 self.connection.reply(stream_id)
+                await self.flush()
                 await self._accepted.put(stream)
             case StreamData(stream_id, data, finished):
                 if found := self._streams.get(stream_id):
+                    found.was_accepted.set()
                     await found.incoming.put(data)
                     if finished:
+                        found.is_complete = True
                         found.incoming.end()
             case StreamReset(stream_id, _):
                 if found := self._streams.get(stream_id):

@@ -7,6 +7,7 @@ import asyncio
 import contextlib
 import json
 import os
+import select
 import shutil
 import signal
 import sys
@@ -15,7 +16,7 @@ import threading
 import tty
 from collections.abc import AsyncIterator, Iterator, Sequence
 from dataclasses import dataclass
-from typing import IO
+from typing import IO, Any
 from urllib.parse import urlencode, urlsplit
 
 from websockets.asyncio.client import ClientConnection, connect
@@ -23,6 +24,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketExce
 from websockets.typing import Subprotocol
 
 from apimachinery import Obj
+from cri_shim.groups import side_tasks
 from kubeclient.rest import refusal
 from skiff.ctl.failures import Failure
 from skiff.ctl.session import Session
@@ -31,6 +33,7 @@ STDIN, STDOUT, STDERR, ERROR, RESIZE, CLOSE = 0, 1, 2, 3, 4, 255
 V5, V4 = Subprotocol("v5.channel.k8s.io"), Subprotocol("v4.channel.k8s.io")
 #: Ends only standard input. v4 does not know it: there, closing the connection ends the input.
 END_OF_INPUT = bytes((CLOSE, STDIN))
+_PROTOCOL_HEADER = "Sec-WebSocket-Protocol"
 _CHUNK = 32 * 1024
 _MAX_MESSAGE = 16 * 1024 * 1024
 
@@ -55,17 +58,25 @@ async def talk(
     loop = asyncio.get_running_loop()
     async with opened(session, path, V5, V4) as socket:
         with _single_keys(wish.tty and data is None):
-            async with asyncio.TaskGroup() as group:
+            async with side_tasks() as start:
                 if wish.tty:
-                    loop.add_signal_handler(signal.SIGWINCH, lambda: group.create_task(_resize(socket)))
+                    loop.add_signal_handler(signal.SIGWINCH, lambda: start(_resize(socket)))
                     await _resize(socket)
-                typing = group.create_task(_send(socket, data)) if wish.stdin else None
+                if wish.stdin:
+                    start(_send(socket, data))
                 try:
-                    return await _receive(socket, output or sys.stdout.buffer)
+                    result = await _receive(socket, output or sys.stdout.buffer)
                 finally:
                     loop.remove_signal_handler(signal.SIGWINCH)
-                    if typing is not None:
-                        typing.cancel()
+    return result
+
+
+class _Connection(ClientConnection):
+    """Accepts subprotocols with a slash in their name, which Kubernetes uses and RFC 6455 does not allow."""
+
+    def __init__(self, protocol: Any, **options: Any) -> None:
+        protocol.process_subprotocol = lambda headers: headers.get(_PROTOCOL_HEADER)
+        super().__init__(protocol, **options)
 
 
 @contextlib.asynccontextmanager
@@ -73,25 +84,31 @@ async def opened(session: Session, path: str, *protocols: Subprotocol) -> AsyncI
     client = session.client
     config = await client.fresh()
     url = "ws" + config.server.removeprefix("http") + path
+    stage = "unable to upgrade connection"
     try:
         async with connect(
             url,
             ssl=config.ssl_context() if url.startswith("wss") else None,
             server_hostname=(config.tls_server_name or urlsplit(url).hostname) if url.startswith("wss") else None,
-            subprotocols=protocols,
-            additional_headers=client.identity(),
+            create_connection=_Connection,
+            additional_headers={**client.identity(), _PROTOCOL_HEADER: ", ".join(protocols)},
             max_size=_MAX_MESSAGE,
             proxy=config.proxy,
             compression=None,
             ping_timeout=None,  # pings and their answers wait behind data that a slow reader has not taken yet
         ) as socket:
-            yield socket
+            stage = "the stream failed"
+            try:
+                yield socket
+            except BaseException:  # a closing handshake would wait behind data that nobody reads any more
+                socket.transport.abort()
+                raise
     except InvalidStatus as refused:
         if refused.response.status_code == 401:
             await client.fresh(config)  # the next connection has better ones
         raise refusal(refused.response.status_code, bytes(refused.response.body or b"")) from None
     except (WebSocketException, OSError) as error:
-        raise Failure(f"unable to upgrade connection: {error}") from None
+        raise Failure(f"{stage}: {error}") from None
 
 
 async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, str]:
@@ -100,14 +117,14 @@ async def _receive(socket: ClientConnection, output: IO[bytes]) -> tuple[int, st
     try:
         async for message in socket:
             channel, data = parse(message)
-            if channel == ERROR:
+            if channel == ERROR and data:
                 ended = exit_code(json.loads(data))
             elif (sink := sinks.get(channel)) is not None and data:
                 sink.write(data)
                 sink.flush()
     except ConnectionClosed as closed:
         return ended or (1, f"the connection ended: {closed}")
-    return ended or (0, "")
+    return ended or (1, "the connection ended before the exit code arrived; the output may be incomplete")
 
 
 async def _resize(socket: ClientConnection) -> None:
@@ -171,20 +188,26 @@ def _single_keys(wanted: bool) -> Iterator[None]:
 async def _typed() -> AsyncIterator[bytes]:
     """Standard input as it arrives, until its end. A thread reads it, since it may be a file, a pipe or a terminal."""
     loop = asyncio.get_running_loop()
-    queue: asyncio.Queue[bytes] = asyncio.Queue(8)
+    queue: asyncio.Queue[bytes | OSError] = asyncio.Queue(8)
     descriptor = sys.stdin.fileno()
 
     def read() -> None:
         while True:
+            data: bytes | OSError
             try:
                 data = os.read(descriptor, _CHUNK)
-            except OSError:
-                data = b""
+            except BlockingIOError:  # another process has made the shared descriptor non-blocking
+                select.select([descriptor], [], [])
+                continue
+            except OSError as error:
+                data = error
             with contextlib.suppress(RuntimeError):  # the event loop has ended, so the input is no longer needed
                 asyncio.run_coroutine_threadsafe(queue.put(data), loop).result()
-            if not data:
+            if not data or isinstance(data, OSError):
                 return
 
     threading.Thread(target=read, daemon=True).start()
     while data := await queue.get():
+        if isinstance(data, OSError):
+            raise Failure(f"cannot read standard input: {data.strerror}")
         yield data

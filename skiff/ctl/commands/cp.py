@@ -1,6 +1,7 @@
 """`cp`: copies files into and out of containers with tar, which the container must have."""
 
 import os
+import shutil
 import sys
 import tarfile
 import tempfile
@@ -14,7 +15,7 @@ from skiff.ctl.pods import container_named
 from skiff.ctl.session import Session
 from skiff.ctl.streams import StreamOptions, talk
 
-_IN_MEMORY = 64 * 1024 * 1024
+_IN_MEMORY = 8 * 1024 * 1024
 
 
 @command("cp", "container")
@@ -84,7 +85,8 @@ def unpack(packed: tempfile.SpooledTemporaryFile[bytes], name: str, destination:
                 target.parent.mkdir(parents=True, exist_ok=True)
                 data = archive.extractfile(member)
                 assert data is not None
-                target.write_bytes(data.read())
+                with target.open("wb") as file:
+                    shutil.copyfileobj(data, file)
                 target.chmod(member.mode & 0o777)
             else:
                 click.echo(f"warning: skipping {member.name!r}: only files and folders are copied", err=True)

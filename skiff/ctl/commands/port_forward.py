@@ -9,22 +9,19 @@ from functools import partial
 from urllib.parse import unquote, urlsplit
 
 import click
-from websockets.exceptions import ConnectionClosed
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from cri_shim.streaming.pipes import reset
 from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import Connection, dial
 from serving.http_proxy import proxy_request
 from skiff.ctl.failures import Failure
+from skiff.ctl.forwarded_connection import forward_connection
 from skiff.ctl.options import command, names
 from skiff.ctl.pods import pod_named
 from skiff.ctl.session import Session
-from skiff.ctl.streams import STDIN, V4, frame, opened, parse
 from skiff.ctl.targets import of_type, resolve, versions
-
-#: For the rest of an answer after the client's last byte: the protocol cannot say that only one direction has ended.
-REST_SECONDS = 30.0
 
 
 @command("port-forward")
@@ -42,12 +39,12 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
         raise Failure(f"unable to forward port because pod is not running. Current status={phase}")
     if "/" in word and (target := (await resolve(session, [word]))[0]).type.plural == "services":
         service = await session.client.get(target.path)
-    path = "/api/v1/namespaces/{namespace}/pods/{name}/portforward?ports=".format_map(pod["metadata"])
+    path = "/api/v1/namespaces/{namespace}/pods/{name}/portforward".format_map(pod["metadata"])
     async with contextlib.AsyncExitStack() as stack:
         for text in ports:
             local, colon, remote = text.rpartition(":")
             usual, port = numbers(remote, pod, service)
-            lead = partial(_lead, session, f"{path}{port}")
+            lead = partial(_handle, session, path, port)
             server = await asyncio.start_server(lead, address.split(","), int(local or 0) if colon else usual)
             await stack.enter_async_context(server)
             for host, number in (one.getsockname()[:2] for one in server.sockets):
@@ -74,36 +71,17 @@ def numbers(wanted: str, pod: Obj, service: Obj | None) -> tuple[int, int]:
     return int(usual or wanted), int(wanted)
 
 
-async def _lead(session: Session, path: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _handle(
+    session: Session, path: str, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
     click.echo(f"Handling connection for {writer.get_extra_info('sockname')[1]}")
-    begun = set()
     try:
-        async with opened(session, path, V4) as socket, asyncio.timeout(None) as rest:
-
-            async def send() -> None:
-                with contextlib.suppress(ConnectionError):  # the client has ended, too
-                    while data := await reader.read(1 << 15):
-                        await socket.send(frame(STDIN, data))
-                rest.reschedule(asyncio.get_running_loop().time() + REST_SECONDS)
-
-            sending = asyncio.ensure_future(send())
-            sending.add_done_callback(lambda one: one.cancelled() or one.exception())  # the loop below tells of it
-            async for message in socket:
-                channel, data = parse(message)
-                if channel not in begun:  # the first message of each repeats the port
-                    begun.add(channel)
-                elif channel != STDIN:
-                    click.echo(f"error: {data.decode(errors='replace')}", err=True)
-                else:
-                    writer.write(data)
-                    await writer.drain()
-            sending.cancel()
-    except TimeoutError:
-        pass  # the client has ended, and the pod has had its time
-    except (Failure, KubeConfigError, StatusError, OSError, ConnectionClosed) as error:  # other connections go on
+        await forward_connection(session, path, port, (reader, writer))
+        writer.close()
+    except (Failure, KubeConfigError, StatusError, OSError) as error:  # other connections go on
         click.echo(f"error: {error}", err=True)
     finally:
-        writer.close()
+        reset(writer)  # unless it was closed above: the client must not take a part for the whole
 
 
 #: Any page of a browser can ask servers of its machine, so these commands are out of reach.

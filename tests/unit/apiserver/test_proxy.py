@@ -61,7 +61,8 @@ class Kubelet:
         body += (await receive()).get("body", b"")
         await send({"type": "http.response.start", "status": status, "headers": [(b"content-type", b"text/plain")]})
         await send({"type": "http.response.body", "body": body[:3], "more_body": True})
-        await send({"type": "http.response.body", "body": body[3:]})
+        if "limitBytes=13" not in path:  # stands for a kubelet that dies
+            await send({"type": "http.response.body", "body": body[3:]})
 
 
 class Cluster:
@@ -228,6 +229,10 @@ class TestLogs:
 
 
 class TestStreams:
+    async def test_a_truncated_log_is_an_error(self, cluster: Cluster) -> None:
+        with pytest.raises(httpx.RemoteProtocolError):
+            await cluster.get("pods/p/log?limitBytes=13")
+
     async def test_exec_is_spliced(self, cluster: Cluster) -> None:
         path = "pods/p/exec?command=sh&command=-c&command=echo+hi&stdin=true&stdout=true&tty=false&container=c"
         reader, writer = await cluster.upgrade(

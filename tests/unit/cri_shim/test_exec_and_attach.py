@@ -147,6 +147,7 @@ async def test_an_attached_client_that_is_too_slow_gets_no_gap_and_is_told(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("cri_shim.stdio.container_io.BACKLOG", 3)
+    monkeypatch.setattr("cri_shim.stdio.container_io.STALL_SECONDS", 0.0)
     heard, reads = bytearray(), asyncio.Event()
 
     async def late(data: bytes) -> None:
@@ -165,3 +166,11 @@ async def test_an_attached_client_that_is_too_slow_gets_no_gap_and_is_told(
     os.close(output)
     io.close()
     assert (bytes(heard), "too slow" in str(failure)) == (b"0123", True)
+
+
+async def test_attach_fails_if_the_shim_stops_before_the_container(tmp_path: Path) -> None:
+    io, attach = attach_to(tmp_path, None, CommandChannels())
+    await asyncio.sleep(0)
+    io.close()
+    with pytest.raises(RuntimeError, match="shutting down"):
+        await attach

@@ -13,8 +13,8 @@ from cri_shim.containers.processes import Processes
 from cri_shim.core import Store
 from cri_shim.streaming.pipes import ConnectionPipe
 from cri_shim.streaming.port_forward import Connect, serve_spdy
+from cri_shim.streaming.spdy_client import ClientSession
 from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
-from tests.spdy_client import ClientSession
 from tests.waiting import SECONDS
 
 

@@ -145,14 +145,15 @@ async def test_early_output_is_bounded(greeting: ContainerIO, tmp_path: Path) ->
     assert len(said) == EARLY_PIECES + 1
 
 
-async def test_a_client_that_does_not_read_is_dropped(io: ContainerIO) -> None:
+async def test_a_client_that_does_not_read_is_dropped(io: ContainerIO, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cri_shim.stdio.container_io.STALL_SECONDS", 0.0)
     subscriber = io.subscribe()
     writers = Writers(io)
     for _ in range(BACKLOG + 1):
         size = subscriber.queue.qsize()
         os.write(writers.stdout, b"x\n")
-        await until(lambda size=size: subscriber.queue.qsize() > size or subscriber.dropped)  # type: ignore[misc]
-    assert subscriber.dropped
+        await until(lambda size=size: subscriber.queue.qsize() > size or subscriber.failure)  # type: ignore[misc]
+    assert subscriber.failure
     items = [subscriber.queue.get_nowait() for _ in range(subscriber.queue.qsize())]
     assert items[-1] is None
     writers.close()

@@ -38,10 +38,10 @@ from cri_shim.streaming.spdy import (
     StreamOpened,
     StreamReset,
 )
+from cri_shim.streaming.spdy_client import ClientConnection, ClientSession
 from cri_shim.streaming.spdy_session import SpdySession
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
-from tests.spdy_client import ClientConnection, ClientSession
 from tests.waiting import until
 
 
@@ -134,6 +134,7 @@ async def test_a_commands_channels_over_spdy() -> None:
         reading = [group.create_task(each.run()) for each in (client, server)]
         streams = {kind: await client.open({"streamType": kind}) for kind in ("error", "stdin", "stdout", "resize")}
         channels = await spdy_channels(server, WantedChannels(True, True, False, True), "v4.channel.k8s.io")
+        assert await streams["error"].read() == b"{", "or kubectl takes a lost connection for exit code 0"
         await streams["stdin"].write(b"typed")
         await streams["stdin"].finish()
         assert channels.stdin is not None
@@ -144,10 +145,10 @@ async def test_a_commands_channels_over_spdy() -> None:
         assert [await channels.resizes.get(), await channels.resizes.get()] == [(80, 24), (90, 25)]
         assert channels.stdout is not None
         await channels.stdout(b"shown")
-        await channels.finish(b"done")
+        await channels.finish(b"{}")
         assert await streams["stdout"].read() == b"shown"
         assert await streams["stdout"].read() == b""
-        assert await streams["error"].read() == b"done"
+        assert await streams["error"].read() == b"}"
         for task in (*reading, resizing):
             task.cancel()
 

@@ -3,66 +3,85 @@
 import asyncio
 import contextlib
 import gc
-import socket
-import struct
+import random
 from collections.abc import AsyncIterator
+from functools import partial
+from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
+from urllib.parse import urlsplit
 
 import pytest
 
+from cri_shim.streaming.channels import WantedChannels
+from cri_shim.streaming.pipes import reset
+from cri_shim.streaming.server import StreamingServer
+from serving.byte_streams import Connection
 from skiff.ctl.commands import port_forward
-from skiff.ctl.streams import STDIN, frame
+from tests.manual_clock import ManualClock
+from tests.unit.skiff.ctl.test_streams import session_for
+from tests.waiting import SECONDS
 
-RESET = struct.pack("ii", 1, 0)
-
-
-class Silent:
-    """The pod says one word. Then it waits, or its connection is `lost`."""
-
-    def __init__(self, lost: bool) -> None:
-        self._lost = lost
-
-    async def send(self, data: bytes) -> None:
-        pass
-
-    async def __aiter__(self) -> AsyncIterator[bytes]:
-        yield frame(STDIN, b"80")
-        yield frame(STDIN, b"x")
-        if self._lost:
-            raise ConnectionError("lost")
-        await asyncio.Event().wait()
+DATA = random.Random(1).randbytes(6 << 20)
 
 
-@pytest.mark.parametrize("lost", [False, True])
-async def test_a_connection_that_one_side_resets_ends_in_silence(lost: bool, monkeypatch: pytest.MonkeyPatch) -> None:
-    @contextlib.asynccontextmanager
-    async def opened(*_: Any) -> AsyncIterator[Silent]:
-        yield Silent(lost)
-
-    monkeypatch.setattr(port_forward, "opened", opened)
-    monkeypatch.setattr(port_forward, "REST_SECONDS", 0.0)
-    unheard: list[Any] = []
-    asyncio.get_running_loop().set_exception_handler(lambda _, about: unheard.append(about))
-    ended = asyncio.Event()
-
-    async def lead(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        session: Any = None
-        await port_forward._lead(session, "", reader, writer)
-        ended.set()
-
-    server = await asyncio.start_server(lead, "127.0.0.1", 0)
-    reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
-    assert await reader.read(1) == b"x"
-    if not lost:
-        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET)
-        writer.transport.abort()
-    async with asyncio.timeout(10):
-        await ended.wait()
-    await asyncio.sleep(0.1)
+@contextlib.asynccontextmanager
+async def forwarded(directory: Path) -> AsyncIterator[list[Connection]]:
+    """The client's and the pod's end of a connection through skiffctl and the shim's streaming server."""
+    unhandled: list[Any] = []
+    asyncio.get_running_loop().set_exception_handler(lambda _, about: unhandled.append(about))
+    accepted: asyncio.Queue[Any] = asyncio.Queue()
+    listener = await asyncio.start_server(lambda *ends: accepted.put_nowait(ends), "127.0.0.1", 0)
+    connect = partial(asyncio.open_connection, *listener.sockets[0].getsockname())
+    server = StreamingServer(Mock(connect=lambda *_: connect()), ManualClock())
+    await server.start("127.0.0.1", 0)
+    url = urlsplit(server.issue("portforward", "pod", WantedChannels(False, False, False, False), ports=[80]))
+    session = session_for(url.port or 0, directory)
+    async with asyncio.timeout(SECONDS), asyncio.TaskGroup() as group:
+        client = await connect()
+        group.create_task(port_forward._handle(session, url.path, 80, *await accepted.get()))
+        pod = await accepted.get()
+        yield [client, pod]
+        client[1].close()
+        pod[1].close()
+    await session.close()
+    await server.stop()
+    listener.close()
     gc.collect()
-    assert not unheard
-    writer.close()
-    server.close()
+    assert not unhandled
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["client first", "pod first"])
+async def test_each_direction_ends_on_its_own(order: int, tmp_path: Path) -> None:
+    async with forwarded(tmp_path) as ends:
+        for (_, writer), (reader, _) in (ends[::order], ends[::-order]):
+            writer.write(DATA)
+            writer.write_eof()
+            assert hash(await reader.read()) == hash(DATA)
+
+
+@pytest.mark.parametrize("order", [1, -1], ids=["by the client", "by the pod"])
+async def test_a_reset_arrives_as_a_reset(order: int, tmp_path: Path) -> None:
+    async with forwarded(tmp_path) as ends:
+        (_, writer), (reader, _) = ends[::order]
+        writer.write(b"x")
+        assert await reader.read(1) == b"x"
+        reset(writer)
+        with pytest.raises(ConnectionResetError):
+            await reader.read()
+
+
+@pytest.mark.parametrize("is_reset", [False, True])
+async def test_a_server_without_the_tunnel(is_reset: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skiff.ctl.forwarded_connection.TUNNEL_PROTOCOL", "unknown")
+    async with forwarded(tmp_path) as (client, pod):
+        client[1].write(b"x")
+        client[1].write_eof()
+        assert await pod[0].read(1) == b"x"
+        pod[1].write(DATA)
+        reset(pod[1]) if is_reset else pod[1].close()
+        with pytest.raises(ConnectionResetError) if is_reset else contextlib.nullcontext():
+            assert hash(await client[0].read()) == hash(DATA)
 
 
 @pytest.mark.parametrize(

@@ -108,11 +108,13 @@ def test_cp_takes_the_working_folder_of_a_container(tmp_path: Path) -> None:
     assert [one for one in tmp_path.rglob("*") if one.is_file()] == [tmp_path / "copy/a/b"]
 
 
-async def test_a_broken_connection_is_a_sentence_without_prefix(tmp_path: Path) -> None:
-    async with serve(lambda socket: socket.close(1011), "127.0.0.1", 0, subprotocols=[streams.V5]) as server:
+@pytest.mark.parametrize("close_code", [1000, 1011])
+async def test_a_connection_that_ends_without_an_exit_code_is_a_failure(tmp_path: Path, close_code: int) -> None:
+    async with serve(lambda socket: socket.close(close_code), "127.0.0.1", 0, subprotocols=[streams.V5]) as server:
         session = session_for(next(iter(server.sockets)).getsockname()[1], tmp_path)
-        _, sentence = await talk(session, "/exec", StreamOptions())
+        code, sentence = await talk(session, "/exec", StreamOptions())
         await session.close()
+    assert code == 1
     assert sentence.startswith("the connection ended")
 
 

@@ -1,4 +1,4 @@
-"""The client's side of SPDY/3.1, as kubectl has it."""
+"""The client's side of SPDY/3.1, for `skiffctl port-forward` and tests."""
 
 import struct
 import zlib

@@ -1,0 +1,119 @@
+"""Carries one local TCP connection to a port of a pod, over a WebSocket of its own.
+
+SPDY inside the WebSocket (KEP-4006) is preferred, because it has half-close. Older servers offer only channels.
+"""
+
+import asyncio
+import contextlib
+
+from websockets.asyncio.client import ClientConnection
+from websockets.exceptions import ConnectionClosed, ConnectionClosedOK
+from websockets.typing import Subprotocol
+
+from cri_shim.groups import side_tasks
+from cri_shim.streaming.pipes import PIECE, write
+from cri_shim.streaming.port_forward import HALF_CLOSE, TUNNEL_PROTOCOL
+from cri_shim.streaming.spdy_client import ClientSession
+from serving.byte_streams import Connection
+from skiff.ctl.failures import Failure
+from skiff.ctl.session import Session
+from skiff.ctl.streams import STDIN, V4, frame, opened, parse
+
+#: Channels cannot tell the pod that the client has finished sending. The pod may then be silent for this long.
+IDLE_SECONDS = 30.0
+
+
+async def forward_connection(session: Session, path: str, port: int, local: Connection) -> None:
+    """Returns when the connection has ended normally. `path` is the pod's `portforward` subresource.
+
+    Raises Failure, StatusError or KubeConfigError otherwise. The caller closes `local`.
+    """
+    async with opened(session, f"{path}?ports={port}", Subprotocol(TUNNEL_PROTOCOL), V4) as socket:
+        if socket.subprotocol == TUNNEL_PROTOCOL:
+            await _over_spdy(socket, port, *local)
+        else:
+            await _over_channels(socket, *local)
+
+
+class _Tunnel:
+    """A `BytePipe` inside WebSocket messages."""
+
+    def __init__(self, socket: ClientConnection) -> None:
+        self._socket = socket
+
+    async def receive(self) -> bytes:
+        with contextlib.suppress(ConnectionClosed):
+            while True:
+                if data := await self._socket.recv(decode=False):
+                    return data
+        return b""
+
+    async def send(self, data: bytes) -> None:
+        try:
+            await self._socket.send(data)
+        except ConnectionClosed as error:
+            raise Failure("lost connection to pod") from error
+
+    async def close(self) -> None:
+        await self._socket.close()
+
+
+async def _over_spdy(
+    socket: ClientConnection, port: int, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+) -> None:
+    session = ClientSession(_Tunnel(socket))
+    headers = {"port": str(port), "requestid": "0", HALF_CLOSE: "true"}
+    errors = await session.open({"streamtype": "error", **headers})
+    data = await session.open({"streamtype": "data", **headers})
+
+    async def upload() -> None:
+        await data.was_accepted.wait()  # Go's SPDY library drops earlier data
+        while chunk := await reader.read(PIECE):
+            await data.write(chunk)
+        await data.finish()
+
+    async def check_errors() -> None:
+        if message := await errors.read():
+            raise Failure(message.decode(errors="replace"))
+        if not errors.is_complete and not errors.was_reset.is_set():
+            raise Failure("lost connection to pod")
+
+    async with side_tasks() as start:
+        start(session.run())
+        start(upload())
+        outcome = start(check_errors())
+        while chunk := await data.read():
+            await write(writer, chunk)
+        if not data.is_complete:
+            raise Failure("lost connection to pod")
+        if not outcome.done():
+            writer.write_eof()
+        await outcome
+
+
+async def _over_channels(socket: ClientConnection, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def upload() -> None:
+        with contextlib.suppress(ConnectionClosed):  # the loop below reports it
+            while chunk := await reader.read(PIECE):
+                await socket.send(frame(STDIN, chunk))
+
+    begun = set()
+    async with side_tasks() as start:
+        uploading = start(upload())
+        while True:
+            was_uploaded = uploading.done()
+            try:
+                async with asyncio.timeout(IDLE_SECONDS):
+                    channel, data = parse(await socket.recv())
+            except ConnectionClosedOK:
+                return
+            except TimeoutError:
+                if was_uploaded:
+                    raise Failure(f"the pod was silent for {IDLE_SECONDS:g} s after the client's last byte") from None
+                continue
+            if channel not in begun:  # the first message of each channel repeats the port
+                begun.add(channel)
+            elif channel != STDIN:
+                raise Failure(data.decode(errors="replace"))
+            else:
+                await write(writer, data)

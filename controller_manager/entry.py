@@ -22,6 +22,8 @@ RIGHTS: dict[str, tuple[tuple[str, str, str], ...]] = {
     "load-balancer-controller": (("create", "", "events"), ("patch", "", "services/status nodes/status events")),
     # These two may also write in one namespace; see `skiff/cluster/addons/objects.yaml`.
     "gateway-controller": (
+        ("create", "", "events"),
+        ("patch", "", "events"),
         (
             "patch",
             "gateway.networking.k8s.io",

@@ -19,6 +19,7 @@ from controller_manager.endpointslice.slices import MANAGED_BY, SERVICE_NAME
 from controller_manager.gateway.decision import GatewayState
 from controller_manager.gateway.references import Problem
 from controller_manager.ingress.controller import addresses_of, front_spec
+from controller_manager.ingress.published import GATEWAY_SOURCE
 from controller_manager.load_balancer.controller import complaint
 from controller_manager.views import Endpoint, EndpointSlice, Service
 from kubeclient.agreements import routes
@@ -28,8 +29,6 @@ from kubeclient.views import Meta
 MANAGER, OURS = "gateway.skiff", "app.kubernetes.io/managed-by"
 #: Upstream's label for what is made for a Gateway.
 GATEWAY_NAME = "gateway.networking.k8s.io/gateway-name"
-#: An annotation of what is made for a Gateway, with its `namespace/name`.
-SOURCE = "skiff.dev/gateway"
 #: For an application without endpoints, whose packets others must not get: no network has this address.
 _NOWHERE = EndpointSlice(Meta(name="nowhere"), endpoints=[Endpoint(["240.0.0.1"])])
 COMMON = {80: HTTP_PORT, 443: HTTPS_PORT}
@@ -95,7 +94,7 @@ def fronts(
         elif udp or tcp:
             ports = {port: kept.get((base, port)) or next(free, 0) for port in tcp}
             labels = {**spec.infrastructure.get("labels", {}), GATEWAY_NAME: meta.name[:63].rstrip("-.")}
-            notes = {**spec.infrastructure.get("annotations", {}), SOURCE: meta.key}
+            notes = {**spec.infrastructure.get("annotations", {}), GATEWAY_SOURCE: meta.key}
             for number, address in enumerate([one["value"] for one in spec.addresses if one.get("value")] or [""]):
                 name = f"{base}-{number}" if number else base
                 mine.append(FrontService(name, address, ports, udp, labels, notes))

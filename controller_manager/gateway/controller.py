@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Set
 from typing import Any
 
 import msgspec
+from msgspec.structs import replace
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
@@ -20,17 +21,28 @@ from component_base.troubles import Troubles
 from controller_manager.endpointslice.controller import COLLECTION as SLICES
 from controller_manager.endpointslice.slices import service_of
 from controller_manager.gateway import addresses, statuses
-from controller_manager.gateway.addresses import SOURCE, name_of
+from controller_manager.gateway.addresses import name_of
 from controller_manager.gateway.decision import Decision, decide, document
+from controller_manager.gateway.events import warnings
 from controller_manager.gateway.kinds import GROUP, ROOT, Gateway, Other, Route
 from controller_manager.gateway.references import References
-from controller_manager.ingress.certificates import Pairs
-from controller_manager.ingress.controller import SECRETS, SERVICES, SHARED
+from controller_manager.ingress.certificates import ExpiryCheck, Pairs
+from controller_manager.ingress.controller import SECRETS, SERVICES
+from controller_manager.ingress.host_owners import Published, fitting
+from controller_manager.ingress.published import GATEWAY_SOURCE, SHARED, PublishedDocuments
 from controller_manager.views import DEFINITIONS, AnyObject, ConfigMap, EndpointSlice, Namespace, Secret, Service
-from kubeclient.agreements.routes import GATEWAY_CONTROLLER, MAX_BYTES, NAMESPACE, SERVICE, TYPE, pack, size
+from kubeclient.agreements.routes import (
+    GATEWAY_CONTROLLER,
+    MAX_BYTES,
+    NAMESPACE,
+    SERVICE,
+    TYPE,
+    pack,
+    size,
+)
 from kubeclient.failures import failures
 from kubeclient.informer import Informer, Informers, wait_synced
-from kubeclient.plan import Action, Batches, Create, Delete, Patch, Plan, merge_status
+from kubeclient.plan import Action, Batches, Create, Delete, Patch, Plan, merge_status, soonest
 from kubeclient.rest import MERGE, RestClient
 from kubeclient.runner import Controller
 
@@ -77,6 +89,9 @@ class GatewayController(Controller):
         #: Those whose objects are known.
         self._watched: Set[str] = frozenset()
         self._pairs = Pairs()
+        self._documents = PublishedDocuments()
+        #: The warnings that are reported already and still true, as the object's UID and the message.
+        self._reported: Set[tuple[str, str]] = frozenset()
         self._troubles = Troubles(self.name)
         self._is_new = asyncio.Event()
         self._enqueue: Callable[[str], None] = lambda key: None
@@ -91,7 +106,8 @@ class GatewayController(Controller):
         informer.add_key_handler(lambda key: self._on_change(informer.path, key))
 
     def _on_change(self, path: str, key: str) -> None:
-        is_ours = path == self._services.path and key.startswith(f"{NAMESPACE}/") and bool(self._late)
+        is_published = path in (self._services.path, self._secrets.path) and key.startswith(f"{NAMESPACE}/")
+        is_ours = is_published and bool(self._late)
         if is_ours or (path, key) in self._asked or path.startswith(ROOT):
             self._enqueue(ALL)
         if path in (DEFINITIONS, *(f"{ROOT}/{name}" for name in FIRST)):
@@ -160,27 +176,7 @@ class GatewayController(Controller):
         ]
         if CONFIG_MAPS not in self._watched:  # there is no Gateway, or not all is known yet
             return Plan(apart=[*apart, *(() if self._ours() else self._keep(()))])
-        self._asked = set()
-        namespace = self._asking(self._namespaces)
-        references = References(
-            self._asking(self._services),
-            self._asking(self._secrets),
-            self._asking(self._late[CONFIG_MAPS]),
-            self._pairs.chain_and_key,
-            self._all("referencegrants"),
-            self._all("backendtlspolicies"),
-            self._troubles,
-        )
-        decision = decide(
-            sorted(self._ours(), key=lambda one: (one.metadata.creationTimestamp or "", one.metadata.key)),
-            self._all("listenersets"),
-            {kind: self._all(plural) for plural, kind in ROUTES.items()},
-            references,
-            lambda name: found.metadata.labels if (found := namespace(name)) is not None else {},
-            self._troubles,
-            is_shared=self._is_shared,
-        )
-        self._pairs.forget_others()
+        decision, references = self._decide()
         present = {one.metadata.name: one for one in self._services.in_namespace(NAMESPACE)}
         fronts = addresses.fronts(decision.gateways.values(), present, self._is_shared)
         wanted = {one.name: one for mine in fronts.values() for one in mine}
@@ -189,11 +185,11 @@ class GatewayController(Controller):
             with self._troubles.of(f"Gateway {name}"):
                 found, lack = addresses.assigned(state, fronts[name], present)
                 ports = {port: target for one in fronts[name] for port, target in one.ports.items() if target}
-                routes = document(state, ports)
+                routes = replace(document(state, ports), has_own_address=not self._is_shared)
                 if size(routes) > MAX_BYTES:
                     lack = "NoResources", f"its routes and certificates need more than {MAX_BYTES >> 20} MiB"
-                    routes = document(state, {})
-                notes = {SOURCE: name, SHARED: str(any(one.name == SERVICE for one in fronts[name])).lower()}
+                    routes = replace(routes, listeners=(), claims=fitting(state.claims))
+                notes = {GATEWAY_SOURCE: name, SHARED: str(any(one.name == SERVICE for one in fronts[name])).lower()}
                 meta = {"name": name_of(name), "namespace": NAMESPACE, "annotations": notes}
                 made.append((SECRETS, {"metadata": meta, "type": TYPE, "data": pack(routes)}))
                 told = statuses.gateway(state, found, lack, now)
@@ -209,7 +205,43 @@ class GatewayController(Controller):
             return Plan(apart=changes, requeue_after=wait)
         self._since = 0.0
         apart += [*changes, *self._tell(decision, references, now)]
-        return Plan(apart=apart, requeue_after=self._troubles.look_again)
+        expiry = ExpiryCheck(now)
+        events = self._new_events(decision, expiry)
+        return Plan([events], soonest(self._troubles.look_again, expiry.requeue_after), apart)
+
+    def _routes(self) -> dict[str, list[Route]]:
+        return {kind: self._all(plural) for plural, kind in ROUTES.items()}
+
+    def _decide(self) -> tuple[Decision, References]:
+        self._asked = set()
+        namespace = self._asking(self._namespaces)
+        references = References(
+            self._asking(self._services),
+            self._asking(self._secrets),
+            self._asking(self._late[CONFIG_MAPS]),
+            self._pairs.chain_and_key,
+            self._all("referencegrants"),
+            self._all("backendtlspolicies"),
+            self._troubles,
+        )
+        ingresses, gateways = self._documents.read(self._secrets.in_namespace(NAMESPACE))
+        decision = decide(
+            sorted(self._ours(), key=lambda one: (one.metadata.creationTimestamp or "", one.metadata.key)),
+            self._all("listenersets"),
+            self._routes(),
+            references,
+            lambda name: found.metadata.labels if (found := namespace(name)) is not None else {},
+            self._troubles,
+            is_shared=self._is_shared,
+            published=Published(gateways, ingresses),
+        )
+        self._pairs.forget_others()
+        return decision, references
+
+    def _new_events(self, decision: Decision, expiry: ExpiryCheck) -> list[Action]:
+        events = {(one.reference["uid"], one.message): one for one in warnings(decision, self._routes(), expiry)}
+        reported, self._reported = self._reported, events.keys()
+        return [event for key, event in events.items() if key not in reported]
 
     def _behind(self, service: str) -> list[EndpointSlice]:
         self._asked.add((SLICES, service))

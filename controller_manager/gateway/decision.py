@@ -5,12 +5,18 @@ One odd object never disturbs the others: it is left out, and `Troubles` tells o
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
+
+from msgspec.structs import replace
 
 from component_base.troubles import Troubles
+from controller_manager.gateway.hosts import GatewayHosts, Parent
 from controller_manager.gateway.kinds import GROUP, FromNamespaces, Gateway, ObjectRef, ParentRef, Route
 from controller_manager.gateway.listeners import Labels, ListenerState, Place, intersect, judge, selects, share
 from controller_manager.gateway.references import Origin, Problem, References, Unresolved
 from controller_manager.gateway.rules import Translator
+from controller_manager.ingress.host_owners import NOT_SHARED, Published
+from kubeclient.agreements.host_names import HostClaim
 from kubeclient.agreements.routes import ProxyListener, RoutesDocument, Site
 
 #: Only the oldest route for connections of a port can have them.
@@ -24,6 +30,8 @@ class ParentState:
     ref: ParentRef
     refused: Problem | None
     unresolved: Problem | None
+    #: A message for each of the route's hosts that belongs to another namespace.
+    denials: tuple[str, ...] = ()
 
 
 @dataclass(slots=True)
@@ -37,6 +45,9 @@ class GatewayState:
     #: The listeners of the ListenerSets that it allows, by their keys.
     sets: dict[str, list[ListenerState]] = field(default_factory=dict)
     taken: dict[Place, ListenerState] = field(default_factory=dict)
+    claims: tuple[HostClaim, ...] = ()
+    #: Warnings about hosts that are shared since the upgrade.
+    notices: Sequence[str] = ()
 
     @property
     def listeners(self) -> list[ListenerState]:
@@ -60,21 +71,23 @@ class Decision:
 def decide(
     gateways: Iterable[Gateway],
     sets: Iterable[Gateway],
-    routes: Mapping[str, Iterable[Route]],
+    routes: Mapping[str, Sequence[Route]],
     references: References,
     labels: Labels,
     troubles: Troubles,
     *,
     is_shared: bool = False,
+    published: Published | None = None,
 ) -> Decision:
     """`gateways` are those of our classes, the oldest first; `routes` are by their kind. If `is_shared`, all Gateways
     have the same addresses.
     """
     decision = Decision()
+    parents: dict[tuple[str, str], Parent] = {}
     for gateway in gateways:
         with troubles.of(f"Gateway {gateway.metadata.key}"):
-            state = decision.gateways[gateway.metadata.key] = _state(gateway, references)
-            state.own = judge(gateway, gateway, state.taken, references)
+            decision.gateways[gateway.metadata.key] = _state(gateway, references)
+            parents["Gateway", gateway.metadata.key] = gateway, gateway
     for one in sorted(sets, key=lambda one: (one.metadata.creationTimestamp or "", one.metadata.key)):
         ref = one.spec.parentRef
         parent = decision.gateways.get(_key(ref, one.metadata.namespace)) if ref is not None else None
@@ -82,14 +95,35 @@ def decide(
             wanted = parent.gateway.spec.allowedListeners.get("namespaces", FromNamespaces("None"))
             with troubles.of(f"ListenerSet {one.metadata.key}"):
                 if selects(wanted, parent.gateway, one.metadata.namespace, labels):
-                    parent.sets[one.metadata.key] = judge(one, parent.gateway, parent.taken, references)
+                    parents["ListenerSet", one.metadata.key] = one, parent.gateway
                 decision.sets[one.metadata.key] = one, parent
+    hosts = GatewayHosts(parents, labels, is_shared)
+    # New hosts go by the last write, since an old route may have been edited after a newer one was created.
+    with_hosts = [(kind, route) for kind, found in routes.items() if kind not in WHOLE_PORT for route in found]
+    for kind, route in sorted(with_hosts, key=lambda pair: int(pair[1].metadata.resourceVersion or 0)):
+        with troubles.of(f"hosts of {kind} {route.metadata.key}"):
+            hosts.add_route(route)
+    hosts.resolve(published or Published())
+    for (kind, key), (owner, gateway) in parents.items():
+        with troubles.of(f"listeners of {kind} {key}"):
+            state = decision.gateways[gateway.metadata.key]
+            listeners = judge(owner, gateway, state.taken, references, partial(hosts.denial, owner, (owner, gateway)))
+            if owner is gateway:
+                state.own = listeners
+            else:
+                state.sets[key] = listeners
     if is_shared:
         share(state.listeners for state in decision.gateways.values())
     for kind, found in routes.items():
         for route in sorted(found, key=lambda one: (one.metadata.creationTimestamp or "", one.metadata.key)):
             with troubles.of(f"{kind} {route.metadata.key}"):
-                decision.routes[kind, route.metadata.key] = list(_parents(decision, route, kind, labels))
+                decision.routes[kind, route.metadata.key] = list(_parents(decision, route, kind, labels, hosts))
+    for key, state in decision.gateways.items():
+        for listener in state.served:
+            if not listener.spec.hostname and (is_shared or listener.owner is not state.gateway):
+                with troubles.of(f"certificates of Gateway {key}"):
+                    listener.certificates = tuple(hosts.certificates(listener, state.gateway))
+        state.claims, state.notices = hosts.claims(key), hosts.notices[key]
     return decision
 
 
@@ -113,25 +147,31 @@ def _state(gateway: Gateway, references: References) -> GatewayState:
     return found
 
 
-def _parents(decision: Decision, route: Route, kind: str, labels: Labels) -> Iterable[ParentState]:
+def _parents(decision: Decision, route: Route, kind: str, labels: Labels, hosts: GatewayHosts) -> Iterable[ParentState]:
     for ref in route.spec.parentRefs:
         key = _key(ref, route.metadata.namespace)
         if (ref.group, ref.kind) == (GROUP, "Gateway") and key in decision.gateways:
             state = decision.gateways[key]
-            yield attach(route, kind, ref, state.own, labels, state.translator)
+            yield attach(route, kind, ref, state.own, labels, state, hosts)
         elif (ref.group, ref.kind) == (GROUP, "ListenerSet") and key in decision.sets:
             _, state = decision.sets[key]
-            yield attach(route, kind, ref, state.sets.get(key, ()), labels, state.translator)
+            yield attach(route, kind, ref, state.sets.get(key, ()), labels, state, hosts)
 
 
 def attach(
-    route: Route, kind: str, ref: ParentRef, listeners: Sequence[ListenerState], labels: Labels, translator: Translator
+    route: Route,
+    kind: str,
+    ref: ParentRef,
+    listeners: Sequence[ListenerState],
+    labels: Labels,
+    state: GatewayState,
+    owners: GatewayHosts,
 ) -> ParentState:
     """Adds the route's rules to those of the parent's `listeners` that it names and that take it.
 
     Call it for the oldest route first.
     """
-    rules, unresolved = translator.rules(route, kind)
+    rules, unresolved = state.translator.rules(route, kind)
     able = [one for one in listeners if one.refused is None]
     named = [one for one in able if ref.sectionName in (None, one.spec.name) and ref.port in (None, one.spec.port)]
     if not named:
@@ -146,12 +186,19 @@ def attach(
     if not any(hosts for _, hosts in common):
         text = f"no listener of {ref.kind} {ref.name} is for one of these hosts: {', '.join(route.spec.hostnames)}"
         return ParentState(ref, ("NoMatchingListenerHostname", text), unresolved)
+    catch_all = [(rank, replace(rule, namespace=route.metadata.namespace)) for rank, rule in rules]
+    denials: dict[str, str] = {}
     for listener, hosts in common:
-        listener.attached += bool(hosts)
-        for host in hosts:
-            if not (kind in WHOLE_PORT and host in listener.sites):
-                listener.sites.setdefault(host, []).extend(rules)
-    return ParentState(ref, None, unresolved)
+        denials |= {host: owners.denial(route, (listener.owner, state.gateway), host) for host in hosts}
+        allowed = [host for host in hosts if not denials[host]]
+        listener.attached += bool(allowed)
+        for host in allowed:
+            if kind in WHOLE_PORT:
+                listener.sites.setdefault(host, list(rules))
+            else:
+                listener.sites.setdefault(host, []).extend(catch_all if host[:1] in ("", "*") else rules)
+    messages = tuple(filter(None, denials.values()))
+    return ParentState(ref, (NOT_SHARED, messages[0]) if all(denials.values()) else None, unresolved, messages)
 
 
 def document(state: GatewayState, ports: Mapping[int, int]) -> RoutesDocument:
@@ -166,5 +213,6 @@ def document(state: GatewayState, ports: Mapping[int, int]) -> RoutesDocument:
             )
             protocol = "http" if spec.protocol in ("HTTP", "HTTPS") else "tcp"
             port, host = ports[spec.port], spec.hostname.lower()
-            found.append(ProxyListener(port, protocol, one.tls, host, sites, one.certificates, one.clients, spec.port))
-    return RoutesDocument(tuple(found))
+            made = ProxyListener(port, protocol, one.tls, host, sites, one.certificates, one.clients, spec.port)
+            found.append(replace(made, namespaces=(one.owner.metadata.namespace,)) if host.startswith("*") else made)
+    return RoutesDocument(tuple(found), state.claims)

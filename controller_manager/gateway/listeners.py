@@ -36,6 +36,8 @@ class ListenerState:
     is_conflicted: bool = False
     unresolved: Problem | None = None
     certificates: tuple[SiteCertificate, ...] = ()
+    #: The PEM of the certificates, by the name of the Secret.
+    secrets: dict[str, str] = field(default_factory=dict)
     clients: ClientCheck | None = None
     attached: int = 0
     #: Its rules by host.
@@ -49,7 +51,7 @@ class ListenerState:
 
     @property
     def is_usable(self) -> bool:
-        return self.refused is None and bool(self.kinds) and (self.tls != "terminate" or bool(self.certificates))
+        return self.refused is None and bool(self.kinds) and (self.tls != "terminate" or bool(self.secrets))
 
     def accepts(self, kind: str, namespace: str, labels: Labels) -> bool:
         """Whether routes of this kind and namespace may use it."""
@@ -64,12 +66,21 @@ def selects(wanted: FromNamespaces, owner: Gateway, namespace: str, labels: Labe
 
 
 def judge(
-    owner: Gateway, gateway: Gateway, taken: dict[Place, ListenerState], references: References
+    owner: Gateway,
+    gateway: Gateway,
+    taken: dict[Place, ListenerState],
+    references: References,
+    denial: Callable[[str], str],
 ) -> list[ListenerState]:
-    """The listeners of the Gateway itself, or of one of its sets. `taken` has those that came before, and grows."""
+    """The listeners of the Gateway itself, or of one of its sets. `taken` has those that came before, and grows.
+
+    `denial` returns why `owner` may not use a hostname, or "".
+    """
     new = [ListenerState(owner, spec) for spec in owner.spec.listeners]
     for one in new:
         _check(one, gateway, references)
+        if message := denial(one.spec.hostname.lower()):
+            one.refused, one.is_conflicted = ("HostnameConflict", message), True
     for others in ([taken[place] for one in new for place in _places(one.spec) if place in taken], new):
         able = [one for one in new if one.refused is None]
         clashes = [(one, reason) for one in able if (reason := _conflict(one, others))]
@@ -135,7 +146,8 @@ def _check(one: ListenerState, gateway: Gateway, references: References) -> None
     for ref in refs:
         try:
             hosts = (spec.hostname,) if spec.hostname else ()
-            one.certificates += (SiteCertificate(references.certificate(ref, origin), hosts),)
+            pem = one.secrets[ref.name] = references.certificate(ref, origin)
+            one.certificates += (SiteCertificate(pem, hosts),)
         except Unresolved as error:
             one.unresolved = error.problem
     validation = client_validation(gateway, spec.port) if spec.protocol == "HTTPS" else None

@@ -16,9 +16,13 @@ from component_base.durations import parse_duration
 from controller_manager.gateway.kinds import ObjectRef, Route, Rule
 from controller_manager.gateway.references import Origin, Problem, References, Unresolved
 from kubeclient.agreements import routes
+from kubeclient.agreements.foreign_annotations import restricts_access
+from kubeclient.agreements.nginx import UNENFORCEABLE
 
 #: How the proxy speaks to applications without `appProtocol`.
 DEFAULT_PROTOCOLS = {"HTTPRoute": "http", "GRPCRoute": "h2c"}
+#: Any other filter may be meant to deny requests, such as ExternalAuth, so its rule fails.
+_FILTERS = {"RequestHeaderModifier", "ResponseHeaderModifier", "RequestRedirect", "URLRewrite", "RequestMirror", "CORS"}
 _RANKS = {"exact": 0, "regex": 1, "prefix": 2}
 #: A rule after its precedence among those of the same host. The smallest comes first: the most specific match, then the
 #: oldest route.
@@ -39,8 +43,12 @@ class Translator:
         problems: list[Problem] = []
         origin = Origin(kind, route.metadata.namespace)
         age = route.metadata.creationTimestamp or "", route.metadata.key
+        foreign = [key for key, value in route.metadata.annotations.items() if restricts_access(key, value)]
+        if foreign:
+            text = f"annotation {min(foreign)} may restrict access in a way that skiff cannot enforce on a route"
+            problems.append((UNENFORCEABLE, f"{text}; until it is removed, all requests get status 500"))
         for number, rule in enumerate(route.spec.rules):
-            made = self._rule(rule, origin, problems)
+            made = routes.RouteRule() if foreign else self._rule(rule, origin, problems)
             for place, match in enumerate(rule.matches or ({},)):
                 one = _matching(match, made)
                 specific = (not one.method, -len(one.headers), -len(one.query))
@@ -50,8 +58,8 @@ class Translator:
 
     def _rule(self, rule: Rule, origin: Origin, problems: list[Problem]) -> routes.RouteRule:
         filters = [*rule.filters, *(one for ref in rule.backendRefs for one in ref.filters)]
-        if any(one["type"] == "ExtensionRef" for one in filters):
-            problems.append(("InvalidKind", "there are no filters of type ExtensionRef"))
+        if unknown := {one["type"] for one in filters} - _FILTERS:
+            problems.append(("InvalidKind", f"there are no filters of type {min(unknown)}"))
             return routes.RouteRule()
         shares, again = [], rule.retry
         for ref in rule.backendRefs:

@@ -15,6 +15,7 @@ from apimachinery.names import dns1123_subdomain
 from component_base.foreign_keys import load_key, signs
 from component_base.server_trust import load_pair
 from controller_manager.views import Secret
+from kubeclient.plan import soonest
 
 _ENCODING = serialization.Encoding.PEM
 #: tls.crt and tls.key, in base64.
@@ -75,6 +76,44 @@ def names(pem: str) -> tuple[str, ...]:
     except Exception as error:  # an extension can be wrong in many ways, each with an error of its own
         raise ValueError("the names in the certificate cannot be read, and spec.tls lists no hosts") from error
     return tuple(name for name in map(str.lower, listed) if not dns1123_subdomain(name.removeprefix("*.")))
+
+
+def sni_names(pem: str) -> list[str]:
+    """Returns all names by which HAProxy may select the first certificate, including its common name.
+
+    That is [""] for a certificate without names, and [] if they cannot be read.
+    """
+    try:
+        subject = x509.load_pem_x509_certificate(pem.encode()).subject
+        common = [str(one.value).lower() for one in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+        valid = [name for name in common if not dns1123_subdomain(name.removeprefix("*."))]
+        return sorted({*names(pem), *valid}) or [""]
+    except ValueError:
+        return []
+
+
+class ExpiryCheck:
+    """Finds expired certificates during one reconciliation. They stay in use: the default one would be no better."""
+
+    def __init__(self, now: float) -> None:
+        self._now = now
+        #: Seconds until the next of the checked certificates expires.
+        self.requeue_after: float | None = None
+
+    def warnings(self, certificates: Mapping[str, str]) -> list[tuple[str, str]]:
+        """Returns the reason and message of an event for each expired one. Takes PEM by the name of the Secret."""
+        found = []
+        for secret, pem in certificates.items():
+            try:
+                expiry = x509.load_pem_x509_certificate(pem.encode()).not_valid_after_utc
+            except ValueError:  # a year that datetime does not have
+                continue
+            if (remaining := expiry.timestamp() - self._now) > 0:
+                self.requeue_after = soonest(self.requeue_after, remaining)
+            else:
+                text = f'the certificate in secret "{secret}" expired on {expiry:%Y-%m-%d at %H:%M} UTC'
+                found.append(("CertificateExpired", f"{text}, so clients reject it; renew it"))
+        return found
 
 
 def _checked(certificate: str, private_key: str) -> str:

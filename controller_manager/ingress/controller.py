@@ -13,25 +13,25 @@ from apimachinery import Obj
 from apimachinery.integers import natural
 from component_base.troubles import Troubles
 from controller_manager.ingress import routing
-from controller_manager.ingress.certificates import Pairs
+from controller_manager.ingress.certificates import ExpiryCheck, Pairs
+from controller_manager.ingress.host_owners import Published
+from controller_manager.ingress.published import INGRESS_SOURCE, SHARED, PublishedDocuments
 from controller_manager.ingress.routing import CLASSES, INGRESSES, Ingress, IngressClass, Objects, Routing, class_of
 from controller_manager.load_balancer.controller import complaint
-from controller_manager.views import Secret, Service
+from controller_manager.views import Namespace, Secret, Service
 from kubeclient.agreements import nginx
 from kubeclient.agreements.routes import HTTP_PORT, HTTPS_PORT, INGRESS_CONTROLLER, NAMESPACE, SERVICE, TYPE, pack
 from kubeclient.events import reference_to
 from kubeclient.informer import Informers
-from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, merge_status
+from kubeclient.plan import Action, Batches, Create, Delete, Event, Patch, Plan, merge_status, soonest
 from kubeclient.rest import MERGE
 from kubeclient.runner import Controller
 from kubeclient.views import BalancerAddress
 
 #: The only key: Ingresses compete for hosts and paths.
 ALL = "ingresses"
-#: On a published Secret: the Ingress it was made from, and that one's resourceVersion when it was first published.
-SOURCE, SINCE = "skiff.dev/ingress", "skiff.dev/since"
-#: On that of a Gateway: whether it needs the Service below, too.
-SHARED = "skiff.dev/shares-ports"
+#: On a published Secret: the resourceVersion of its Ingress when it was first published.
+SINCE = "skiff.dev/since"
 #: The Service in front of the nodes' proxies.
 PROXIES = f"{NAMESPACE}/{SERVICE}"
 SECRETS, SERVICES = (f"/api/v1/namespaces/{NAMESPACE}/{kind}" for kind in ("secrets", "services"))
@@ -47,11 +47,13 @@ class IngressController(Controller):
         self._classes = informers.of(CLASSES, IngressClass)
         self._services = informers.of("/api/v1/services", Service)
         self._secrets = informers.of("/api/v1/secrets", Secret)
+        self._namespaces = informers.of("/api/v1/namespaces", Namespace)
         self._ingresses.add_index("secret", _secrets_of)
         self._secrets.add_index("published", _published)
         self._pairs = Pairs()
+        self._documents = PublishedDocuments()
         self._troubles = Troubles(self.name)
-        #: The Services that the last routes have asked for, also in vain. No others can change them.
+        #: The Services and Namespaces that the last routes looked up, found or not. No others can change them.
         self._asked = {PROXIES}
         #: Ingress -> what its events have said.
         self._said: dict[str, list[routing.Complaint]] = {}
@@ -63,6 +65,7 @@ class IngressController(Controller):
         self._ingresses.add_key_handler(enqueue, lambda one: [ALL])
         self._classes.add_key_handler(enqueue, lambda one: [ALL])
         self._services.add_key_handler(enqueue, lambda one: [ALL] if one.metadata.key in self._asked else [])
+        self._namespaces.add_key_handler(enqueue, lambda one: [ALL] if one.metadata.name in self._asked else [])
         self._secrets.add_key_handler(enqueue, on_secret)
 
     async def prepare(self, key: str) -> None:
@@ -79,9 +82,17 @@ class IngressController(Controller):
         self._asked.add(key)
         return self._services.get(key)
 
+    def _labels(self, name: str) -> Mapping[str, str]:
+        self._asked.add(name)
+        namespace = self._namespaces.get(name)
+        return namespace.metadata.labels if namespace is not None else {}
+
     def reconcile(self, key: str, now: float) -> Plan:
         served, self._asked = self._served(), {PROXIES}
-        objects = Objects(self._service, self._secrets.get, self._pairs.chain_and_key)
+        ingresses, gateways = self._documents.read(self._secrets.indexed("published", ALL))
+        published = Published(ingresses, {name: one for name, one in gateways.items() if not one.has_own_address})
+        objects = Objects(self._service, self._secrets.get, self._pairs.chain_and_key, self._labels, published)
+        expiry = ExpiryCheck(now)
         outcomes = routing.route(served.values(), objects, self._since)
         self._pairs.forget_others()
         front = self._services.get(PROXIES)
@@ -91,16 +102,18 @@ class IngressController(Controller):
         reason = complaint(front) if front is not None else ""
         no_address = [("AddressNotAvailable", reason)] if reason else []
         others = any(one.metadata.annotations.get(SHARED) == "true" for one in self._secrets.indexed("published", ALL))
-        apart: list[Batches] = [[_front_door(bool(served) or others, front)], *self._withdraw(outcomes)]
+        apart: list[Batches] = [[_front_door(bool(served) or others, front)]]
         for name, outcome in outcomes.items():
             with self._troubles.of(name):
                 is_told = addresses == served[name].status.loadBalancer.ingress
                 told = [] if is_told else [_status(served[name], msgspec.to_builtins(addresses))]
                 apart.append([self._publish(served[name], outcome), told])
-                mistakes += self._complain(served[name], [*outcome.complaints, *no_address])
+                expired = expiry.warnings(outcome.certificates)
+                mistakes += self._complain(served[name], [*outcome.complaints, *expired, *no_address])
+        apart += self._withdraw(outcomes)  # last, so that a renamed Ingress does not release its hosts in between
         self._said = {name: said for name, said in self._said.items() if self._ingresses.get(name) is not None}
         # The events come first, since they are not planned again if a write fails.
-        return Plan([mistakes], self._troubles.look_again, apart)
+        return Plan([mistakes], soonest(self._troubles.look_again, expiry.requeue_after), apart)
 
     def _since(self, ingress: Ingress) -> int:
         """Tells which of two Ingresses came first, also when they were created in the same second."""
@@ -114,7 +127,7 @@ class IngressController(Controller):
         name, data = secret_name(key), pack(outcome.document)
         found = self._secrets.get(f"{NAMESPACE}/{name}")
         if found is None:
-            notes = {SOURCE: key, SINCE: ingress.metadata.resourceVersion}
+            notes = {INGRESS_SOURCE: key, SINCE: ingress.metadata.resourceVersion}
             meta = {"name": name, "namespace": NAMESPACE, "annotations": notes}
             return [Create(SECRETS, {"metadata": meta, "type": TYPE, "data": data})]
         is_new = found.data == data or found.type != TYPE  # one of another type is deleted first
@@ -129,7 +142,7 @@ class IngressController(Controller):
             if left.type == TYPE and (is_wanted or SHARED in left.metadata.annotations):
                 continue
             actions: list[Action] = [Delete(f"{SECRETS}/{left.metadata.name}", left.metadata.uid)]
-            abandoned = self._ingresses.get(left.metadata.annotations.get(SOURCE, ""))
+            abandoned = self._ingresses.get(left.metadata.annotations.get(INGRESS_SOURCE, ""))
             if not is_wanted and abandoned is not None and abandoned.status.loadBalancer.ingress:
                 actions.append(_status(abandoned, None))
             found.append([actions])

@@ -1,5 +1,6 @@
 """Makes routes from Ingresses. Pure: the same objects always give the same routes.
 
+- A host belongs to one namespace, which may share it; see `host_owners.py`.
 - A host and path belong to the oldest Ingress that names them, and so does the certificate for a host. The others get a
   complaint.
 - The most specific host counts first (a name, a wildcard, none), then an exact path, then the longest prefix. Prefixes
@@ -11,23 +12,29 @@
 import logging
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
-from functools import cache, partial
+from dataclasses import dataclass, field
+from functools import cache, cached_property, partial
 from itertools import accumulate
 from urllib.parse import unquote
 
 from msgspec import Struct
 from msgspec.structs import replace
 
+from controller_manager.ingress import host_owners
 from controller_manager.ingress.certificates import names
+from controller_manager.ingress.host_owners import HostOwners, HostRequest, Published
 from controller_manager.views import Secret, Service, ServicePort
 from kubeclient.agreements import nginx, routes
+from kubeclient.agreements.foreign_annotations import is_for_controller, restricts_access
+from kubeclient.agreements.host_names import EVERY_NAMESPACE, SHARE_HOSTS, HostClaim, listed_namespaces, pattern
 from kubeclient.agreements.routes import ABSENT, MAX_BYTES, RouteBackend, RouteRule, RoutesDocument
 from kubeclient.views import Meta, StatusWithBalancer
 
 INGRESSES = "/apis/networking.k8s.io/v1/ingresses"
 CLASSES = "/apis/networking.k8s.io/v1/ingressclasses"
 CLASS_ANNOTATION = "kubernetes.io/ingress.class"
+#: Annotation of a Service: the other namespaces whose Ingresses may name it in `auth-url`.
+ALLOW_AUTH_FROM = "skiff.dev/allow-auth-from"
 
 
 class IngressPort(Struct, frozen=True):
@@ -103,13 +110,18 @@ _VARIOUS = re.compile(r"([^\w/-]|.[?*{|]).*")
 NO_BACKEND, NO_CERTIFICATE, TAKEN, BAD_PATH = "BackendNotFound", "InvalidCertificate", "AlreadyTaken", "InvalidPath"
 TOO_LARGE, FAILED = "TooLarge", "SyncFailed"
 MAX_PATH = 1024
+#: HAProxy computes every password hash whenever it loads its configuration, which delays everybody's changes.
+MAX_HASH_MILLISECONDS = 5000
+#: A path that every application reads as it is written: without variables, escapes, empty or dot segments.
+_LITERAL_PATH = re.compile(r"(/\.?[\w~-][\w.~-]*)*/?")
+_CLOSED_SHARES = (routes.BackendShare(ABSENT),)
 _ADVICE = f"need more than the {MAX_BYTES >> 20} MiB that an Ingress can have; divide it into several"
 #: (reason, message) of an event.
 Complaint = tuple[str, str]
 #: By host.
 Rules = dict[str, list[RouteRule]]
-#: Finds the application for a host and path, among the rules of all Ingresses.
-Lookup = Callable[[str, str], RouteBackend]
+#: Finds the application for a host and path, among the rules of all Ingresses, on behalf of a namespace.
+Lookup = Callable[[str, str, str], RouteBackend]
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,6 +132,8 @@ class Objects:
     secret: Callable[[str], Secret | None]
     #: PEM from a Secret's data. Raises ValueError that says what is wrong.
     chain_and_key: Callable[[Mapping[str, str]], str]
+    namespace_labels: Callable[[str], Mapping[str, str]] = lambda name: {}
+    published: Published = field(default_factory=Published)
 
     def data(self, key: str) -> Mapping[str, str]:
         secret = self.secret(key)
@@ -131,10 +145,17 @@ def route(
 ) -> dict[str, "Routing"]:
     """The routes and certificates of each Ingress, by its key. `since` orders Ingresses of the same second."""
     ordered = sorted(ingresses, key=lambda one: (one.metadata.creationTimestamp or "", since(one), one.metadata.key))
-    hosts = {rule.host for ingress in ordered for rule in ingress.spec.rules}
     owners: dict[tuple[str, str, str], Routing] = {}
     routings = [Routing(ingress, objects, owners) for ingress in ordered]
-    _each(routings, lambda one: one.claim_paths(hosts))
+    # New hosts go by the last write, since an old Ingress may have been edited after a newer one was created.
+    by_write = sorted(routings, key=lambda one: one.resource_version)
+    requests = (request for one in by_write if not one.is_solver for request in one.requests.values())
+    host_table = HostOwners(objects.published, requests)
+    _each(routings, lambda one: one.check_hosts(host_table))
+    hosts = {host for one in routings if not one.is_solver for host in one.rule_hosts & one.allowed_hosts}
+    passwords: dict[str, dict[routes.Users, float]] = {}
+    _each(routings, lambda one: one.read_annotations(hosts, passwords.setdefault(one.namespace, {})))
+    _each(routings, Routing.claim_paths)
     _each(routings, Routing.add_default_or_canary)
     owners.clear()  # or all would refer to each other, and wait for the garbage collector
     served: Rules = {}
@@ -142,8 +163,19 @@ def route(
         served.setdefault(host, []).extend(rules)
     _each(routings, partial(Routing.complete, served=cache(partial(_open_backend, served))))
     certified: dict[str, tuple[str, str]] = {}
-    _each(routings, lambda one: one.make_document(certified))
+    uncertified = _uncertified_hosts(routings)
+    _each(routings, lambda one: one.make_document(certified, uncertified))
     return {one.key: one for one in routings}
+
+
+def _uncertified_hosts(routings: list["Routing"]) -> dict[tuple[str, str], set[str]]:
+    """Returns the hosts that have no certificate of their own, by namespace and the wildcard that would cover them."""
+    certified = {host for one in routings for host in one.tls_hosts}
+    found: dict[tuple[str, str], set[str]] = {}
+    for one in routings:
+        for host in one.allowed_hosts - certified if not one.is_solver else ():
+            found.setdefault((one.namespace, f"*.{host.partition('.')[2]}"), set()).add(host)
+    return found
 
 
 def _each(routings: Iterable["Routing"], step: Callable[["Routing"], None]) -> None:
@@ -167,12 +199,60 @@ class Routing:
         self.rules: Rules = {}
         self.document = RoutesDocument()
         self.complaints: list[Complaint] = []
+        #: The PEM of its certificates, by the name of the Secret.
+        self.certificates: dict[str, str] = {}
+        self.resource_version = int(ingress.metadata.resourceVersion or 0)
+        spec, annotations = ingress.spec, ingress.metadata.annotations
+        paths = [one.path for rule in spec.rules if rule.http is not None for one in rule.http.paths]
+        self.is_solver = host_owners.is_solver(paths) and spec.defaultBackend is None
+        self.rule_hosts = {rule.host for rule in spec.rules} | ({""} if spec.defaultBackend else set())
+        self._shared_with = listed_namespaces(annotations, SHARE_HOSTS)
+        hosts = sorted(self.rule_hosts.union(nginx.server_aliases(annotations)))
+        self.requests = {host: self._request(host) for host in hosts}
+        #: The hosts for which it may have routes, and those of `spec.tls` for which it may have certificates.
+        self.allowed_hosts: set[str] = set()
+        self.tls_hosts: set[str] = set()
 
-    def claim_paths(self, hosts: set[str]) -> None:
-        """`hosts` are those of all Ingresses."""
+    def _request(self, host: str) -> HostRequest:
+        return HostRequest(self.key, pattern(host, one_label=True), self.namespace, self._shared_with)
+
+    def check_hosts(self, table: HostOwners) -> None:
+        """Finds the hosts that this namespace may use."""
+        self._host_table = table
+        self.document = RoutesDocument(claims=host_owners.fitting(table.claims(self.key)))  # kept if a step fails
+        for host, request in self.requests.items():
+            denial = table.denial(request)
+            if denial and self.is_solver:
+                labels = self._objects.namespace_labels(self.namespace)
+                advice = f", or label namespace {self.namespace} with {host_owners.ACME_SOLVER}=true"
+                denial = "" if host_owners.solves_for_all(self.namespace, labels) else denial + advice
+            if denial:
+                self.complaints.append((host_owners.NOT_SHARED, denial))
+                continue
+            self.allowed_hosts.add(host)
+            if notice := table.upgrade_notice(request):
+                self.complaints.append((host_owners.STILL_SHARED, notice))
+        named = {host for tls in self._ingress.spec.tls if tls.secretName for host in tls.hosts or self.rule_hosts}
+        self.tls_hosts = set(filter(self._may_certify, sorted(named)))
+
+    def _may_certify(self, host: str) -> bool:
+        if denial := self._host_table.borrow(self._request(host)):
+            self.complaints.append((host_owners.NOT_SHARED, denial))
+        return not denial
+
+    def read_annotations(self, hosts: set[str], passwords: dict[routes.Users, float]) -> None:
+        """`hosts` are those of all Ingresses. `passwords` collects the namespace's users, with their cost in ms."""
         given, is_nginx = self._ingress.metadata.annotations, class_of(self._ingress) == nginx.CLASS
         self._wishes = nginx.Annotations(self.key, given, is_nginx, self._objects.data, hosts)
+        if (users := self._wishes.users) is not None and users not in passwords:
+            cost = sum(map(routes.hash_milliseconds, users.lines))
+            if cost + sum(passwords.values()) <= MAX_HASH_MILLISECONDS:
+                passwords[users] = cost
+            else:
+                self._wishes.reject_users("this namespace has too many expensive hashes; use `htpasswd -B -C 5`")
         self.complaints += self._wishes.complaints
+
+    def claim_paths(self) -> None:
         if self._wishes.canary is not None:
             return
         for host, found in self._routes():
@@ -201,7 +281,7 @@ class Routing:
         if spec.defaultBackend is None:
             return
         backend = self._backend(self.namespace, spec.defaultBackend.service)
-        for host in sorted({"", *(rule.host for rule in spec.rules)}):
+        for host in sorted(self.rule_hosts & self.allowed_hosts):
             if (owner := self._owners.get((host, "", "prefix"))) is None:
                 self._owners[host, "", "prefix"] = self
                 self.rules.setdefault(host, []).append(self._wishes.rule("", "prefix", backend, self._has_tls(host)))
@@ -211,7 +291,8 @@ class Routing:
 
     def _routes(self) -> Iterator[tuple[str, RouteRule]]:
         for rule in self._ingress.spec.rules:
-            hosts = rule.host, *(self._wishes.aliases if rule.host else ())
+            named = rule.host, *(self._wishes.aliases if rule.host else ())
+            hosts = [host for host in named if host in self.allowed_hosts]
             if self._wishes.app_root:
                 to_root = routes.Redirect(path=routes.PathChange("full", self._wishes.app_root))
                 filters = routes.RouteFilters(redirect=to_root)
@@ -222,8 +303,11 @@ class Routing:
                 if not path.isprintable() or " " in path or "\ufffd" in path or len(path) > MAX_PATH:
                     text = f"path {one.path[:80]!r} has a space or control character, or is longer than {MAX_PATH}"
                     self.complaints.append((BAD_PATH, text))
-                    continue
-                backend = self._backend(self.namespace, one.backend.service)
+                    if not self._wishes.is_protected:
+                        continue
+                    backend = ABSENT  # without a rule, an unprotected route of the host would serve the path
+                else:
+                    backend = self._backend(self.namespace, one.backend.service)
                 kind = "start" if is_expression else "exact" if one.pathType == "Exact" else "prefix"
                 path = path.rstrip("/") if kind == "prefix" else path
                 made = self._wishes.rule(path, kind, backend, self._has_tls(rule.host))
@@ -242,6 +326,10 @@ class Routing:
             text = f'service "{wanted.name}" not found'
         elif service.spec.type == "ExternalName":
             text = f'service "{wanted.name}" is of type ExternalName, which is not followed'
+        elif annotation := _foreign_access_control(service):
+            text = f'annotation {annotation} of service "{wanted.name}" may restrict access in a way that skiff cannot'
+            self.complaints.append((nginx.UNENFORCEABLE, f"{text} enforce; {nginx.CLOSED}"))
+            return ABSENT
         else:
             name, number = wanted.port.name, wanted.port.number
             for port in service.spec.ports:
@@ -255,6 +343,8 @@ class Routing:
         """Finds the other applications that annotations name."""
         for host, every in self.rules.items():
             every[:] = [self._complete(host, one, served) for one in every]
+            if host[:1] in ("", "*"):
+                every[:] = [replace(one, namespace=self.namespace) for one in every]
 
     def _complete(self, host: str, rule: RouteRule, served: Lookup) -> RouteRule:
         filters = rule.filters or routes.RouteFilters()
@@ -263,39 +353,68 @@ class Routing:
             errors = routes.ErrorPages(self._wishes.errors, pages) if pages != ABSENT else None
             filters = replace(filters, errors=errors)
         if (admission := filters.admission) is not None and (auth := admission.auth) is not None:
-            if (backend := self._asked(auth, host, served)) == ABSENT:
-                text = f"annotation {nginx.PREFIX}auth-url: {auth.host} is neither a Service (NAME.NAMESPACE.svc) nor "
-                text += "a plain path of an Ingress here; until this is changed, all requests get status 503"
-                self.complaints.append((nginx.INVALID, text))
-                return replace(rule, filters=None, shares=(routes.BackendShare(ABSENT),))
-            name = "" if auth.host.startswith("$") else auth.host
-            admission = replace(admission, auth=replace(auth, host=name, backend=backend))
-            filters = replace(filters, admission=admission)
+            if (resolved := self._resolve_auth(auth, host, served)) is None:
+                return replace(rule, filters=None, shares=_CLOSED_SHARES)
+            filters = replace(filters, admission=replace(admission, auth=resolved))
         return replace(rule, filters=filters) if filters != routes.RouteFilters() else rule
 
-    def _asked(self, auth: routes.AuthRequest, host: str, served: Lookup) -> RouteBackend:
-        """`host`: that of the rule that asks. Who asks is never the one that is asked, or it would let everybody in."""
-        name, _, port = auth.host.partition(":")
-        labels = name.split(".")
-        if len(labels) > 2 and labels[2] == "svc":
-            return self._backend(labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
-        return served(host if name.startswith("$") else name, auth.path.partition("?")[0])
+    def _resolve_auth(self, auth: routes.AuthRequest, host: str, served: Lookup) -> routes.AuthRequest | None:
+        """Returns the request with its backend, or None if the rule for `host` must be closed.
 
-    def make_document(self, certified: dict[str, tuple[str, str]]) -> None:
-        sites = tuple(
-            routes.Site(host, tuple(sorted(found, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
-            for host, found in sorted(self.rules.items())
-        )
-        # Rules are measured one by one first: an annotation's long list is in each of them.
-        sizes = accumulate(routes.size(rule) for site in sites for rule in site.rules)
-        room = -1 if any(total > MAX_BYTES for total in sizes) else MAX_BYTES - routes.size(_document(sites))
+        The proxy's requests pass NetworkPolicies. So another namespace's Service must allow them, unless they go to a
+        path that its Ingress serves to everybody anyway.
+        """
+        name, _, port = auth.host.partition(":")
+        labels, path = name.split("."), auth.path.partition("?")[0]
+        if len(labels) > 2 and labels[2] == "svc":
+            backend = self._backend(labels[1], ServiceBackend(labels[0], IngressPort(number=int(port))))
+            is_public = False
+        else:
+            backend = served(host if name.startswith("$") else name, path, self.namespace)
+            is_public = bool(_LITERAL_PATH.fullmatch(path))
+        start = f"annotation {nginx.PREFIX}auth-url"
+        if backend == ABSENT:
+            text = f"{auth.host} is neither a Service (NAME.NAMESPACE.svc) nor a plain path of an Ingress here"
+            self.complaints.append((nginx.INVALID, f"{start}: {text}; {nginx.CLOSED}"))
+            return None
+        auth = replace(auth, host="" if name.startswith("$") else auth.host, backend=backend)
+        service = self._objects.service(key := f"{backend.namespace}/{backend.service}")
+        annotations = service.metadata.annotations if service is not None else {}
+        allowed = backend.namespace, *listed_namespaces(annotations, ALLOW_AUTH_FROM)
+        if is_public or self.namespace in allowed or EVERY_NAMESPACE in allowed:
+            return auth
+        text = f"{start}: Service {key} needs the annotation {ALLOW_AUTH_FROM}={self.namespace}"
+        if ALLOW_AUTH_FROM not in annotations and auth in self._adopted_auth:
+            self.complaints.append(("AuthAllowedSinceUpgrade", f"{text}; it works until the auth annotations change"))
+            return replace(auth, adopted=True)
+        self.complaints.append(("RefNotPermitted", f"{text}; {nginx.CLOSED}"))
+        return None
+
+    @cached_property
+    def _adopted_auth(self) -> set[routes.AuthRequest]:
+        """The `auth-url` requests that this Ingress has made since before they needed permission."""
+        document = self._objects.published.own.get(self.key, RoutesDocument())
+        filters = (rule.filters for one in document.listeners for site in one.sites for rule in site.rules)
+        requests = (one.admission.auth for one in filters if one and one.admission and one.admission.auth)
+        return {replace(auth, adopted=False) for auth in requests if auth.adopted or document.claims is None}
+
+    def make_document(
+        self, certified: dict[str, tuple[str, str]], uncertified: dict[tuple[str, str], set[str]]
+    ) -> None:
+        claims = self._host_table.claims(self.key)
+        kept, rules = host_owners.fitting(claims), self.rules
+        room = _room(rules, kept) if kept == claims else -1
         if room < 0:
             self.complaints.append((TOO_LARGE, f"its routes {_ADVICE}"))
-            sites, room = (), 0
-        self.document = _document(sites)  # this stays if the certificates fail
-        self.document = _document(sites, tuple(self._certificates(certified, room)))
+            # Without rules, an unprotected route of the host would serve the protected paths.
+            closed = {host: [_closed(rule) for rule in found] for host, found in rules.items()}
+            rules = closed if self._wishes.is_protected and _room(closed, kept) >= 0 else {}
+        self.document = _document(rules, kept)  # this stays if the certificates fail
+        self.document = _document(rules, kept, tuple(self._certificates(certified, uncertified, max(room, 0))))
 
-    def _certificates(self, owners: dict[str, tuple[str, str]], room: int) -> Iterator[routes.SiteCertificate]:
+    def _certificates(
+        self, owners: dict[str, tuple[str, str]], uncertified: dict[tuple[str, str], set[str]], room: int
+    ) -> Iterator[routes.SiteCertificate]:
         """`owners`: host -> the Ingress whose certificate it has, and this certificate. `room`: bytes for them all."""
         key, aliases = self.key, self._wishes.aliases
         for tls in self._ingress.spec.tls:
@@ -314,7 +433,10 @@ class Routing:
             if not hosts:
                 text = f'secret "{tls.secretName}": the certificate is for no host name, and spec.tls lists no hosts'
                 self.complaints.append((NO_CERTIFICATE, text))
-            hosts = [*hosts, *aliases]
+            self.certificates[tls.secretName] = pem
+            # An exact entry wins over another namespace's certificate for the same wildcard.
+            covered = [host for wildcard in hosts for host in sorted(uncertified.pop((self.namespace, wildcard), ()))]
+            hosts = [host for host in dict.fromkeys((*hosts, *aliases, *covered)) if self._may_certify(host)]
             ours = [host for host in hosts if owners.setdefault(host, (key, pem))[0] == key]
             for host in sorted(set(hosts) - set(ours)):
                 owner, used = owners[host]
@@ -334,22 +456,51 @@ class Routing:
             yield certificate
 
 
-def _open_backend(served: Rules, name: str, path: str) -> RouteBackend:
+def _foreign_access_control(service: Service) -> str:
+    """Returns the name of an annotation with which another controller would protect the Service, or ""."""
+    annotations = service.metadata.annotations.items()
+    return next((key for key, value in annotations if is_for_controller(key) and restricts_access(key, value)), "")
+
+
+def _open_backend(served: Rules, name: str, path: str, namespace: str) -> RouteBackend:
+    """Returns the backend that serves a host and path to everybody, or ABSENT.
+
+    A protected rule is never its own authentication server, and neither is another namespace's catch-all.
+    """
     for at in (name, f"*.{name.partition('.')[2]}", ""):
         # Those with headers are for a canary's own requests.
         for rule in sorted((one for one in served.get(at, ()) if not one.headers), key=lambda one: one.rank):
             filters = rule.filters or routes.RouteFilters()
             if path == rule.path or (rule.kind == "prefix" and path.startswith(f"{rule.path}/")):
                 is_open = filters.admission is None and filters.path is None
-                return rule.shares[0].backend if is_open and rule.shares else ABSENT
+                is_open &= filters.redirect is None or filters.redirect.only_plain
+                backend = rule.shares[0].backend if is_open and rule.shares else ABSENT
+                return backend if at == name or backend.namespace == namespace else ABSENT
             if rule.kind == "start" and path.lower().startswith(_VARIOUS.sub("", rule.path.lower())):
                 return ABSENT  # maybe this one is meant, and what serves the host's other paths lets everybody in
     return ABSENT
 
 
-def _document(sites: tuple[routes.Site, ...], certificates: tuple[routes.SiteCertificate, ...] = ()) -> RoutesDocument:
+def _closed(rule: RouteRule) -> RouteRule:
+    return RouteRule(rule.path, rule.kind, shares=_CLOSED_SHARES, namespace=rule.namespace)
+
+
+def _room(rules: Rules, claims: tuple[HostClaim, ...]) -> int:
+    """Returns the bytes that a document has left for certificates; negative if it is too large."""
+    # Rules are measured one by one first: an annotation's long list is in each of them.
+    sizes = accumulate(routes.size(rule) for found in rules.values() for rule in found)
+    return -1 if any(total > MAX_BYTES for total in sizes) else MAX_BYTES - routes.size(_document(rules, claims))
+
+
+def _document(
+    rules: Rules, claims: tuple[HostClaim, ...], certificates: tuple[routes.SiteCertificate, ...] = ()
+) -> RoutesDocument:
+    sites = tuple(
+        routes.Site(host, tuple(sorted(found, key=lambda rule: rule.rank)), one_label=host.startswith("*"))
+        for host, found in sorted(rules.items())
+    )
     found = routes.ProxyListener(routes.HTTP_PORT, sites=sites, certificates=certificates, tls_port=routes.HTTPS_PORT)
-    return RoutesDocument((found,))
+    return RoutesDocument((found,), claims)
 
 
 def _protocol(port: ServicePort) -> str:

@@ -11,8 +11,21 @@ from pathlib import Path
 from string import Template
 
 from kube_proxy.entry import SOCKET
-from kube_proxy.http.tables import APR1, EACH, END, PATHS, TABLE, Tables, Way, digest, is_shared, tables, text
-from kubeclient.agreements.routes import ProxyListener, RouteBackend, RoutesDocument
+from kube_proxy.http.tables import (
+    APR1,
+    EACH,
+    END,
+    PATHS,
+    TABLE,
+    Tables,
+    Way,
+    client_checks,
+    digest,
+    is_shared,
+    tables,
+    text,
+)
+from kubeclient.agreements.routes import ClientCheck, ProxyListener, RouteBackend, RoutesDocument
 
 CONFIG, CODE = "haproxy.cfg", "routes.lua"
 DEFAULT, NO_ANSWER = "default.pem", "503.http"
@@ -28,6 +41,9 @@ MAX_CLIENTS = 6000
 #: So many sections that no route needs any more stay for the last requests of old workers.
 MAX_UNUSED = 100
 
+#: TLS 1.2 suites without CBC. Applications may also use those without forward secrecy, as old devices do.
+CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
+BACKEND_CIPHERS = f"{CIPHERS}:DHE+AESGCM:RSA+AESGCM"
 #: Answers with these codes can be replaced by another attempt.
 RETRIED = {401, 403, 404, 408, 425, 500, 501, 502, 503, 504}
 #: Few applications have WebSockets over HTTP/2, which browsers use towards us.
@@ -133,6 +149,7 @@ def _head(place: HaproxySetup) -> str:
     who = f"    user {place.user}\n    group {place.group}\n    chroot {place.folder}/{ROOT}\n" if place.user else ""
     names = {"socket": SOCKET, "table": TABLE, "code": CODE, "no_answer": NO_ANSWER, "folder": place.folder}
     names |= {"inside": place.address("inside"), "clients": str(MAX_CLIENTS), "all_clients": str(3 * MAX_CLIENTS)}
+    names |= {"ciphers": CIPHERS, "backend_ciphers": BACKEND_CIPHERS}
     threads = min(MAX_THREADS, place.cores)
     # The kernel often runs all threads on one core of a small host. On a large one, it may know an idle core.
     names["pins"] = f"    cpu-map auto:1/1-{threads} 0-{threads - 1}\n" if 1 < threads == place.cores else ""
@@ -140,64 +157,70 @@ def _head(place: HaproxySetup) -> str:
 
 
 def _frontends(port: int, made: Tables, texts: dict[str, str], place: HaproxySetup) -> str:
-    """Mostly one. If TLS of a port is not always for HTTP, the first one looks which name the client wants, and leads
-    it to others behind it.
+    """Returns the frontends of a port. If its listeners differ in protocol or in how they verify clients, the first one
+    reads the SNI and passes the connection to the TLS terminator of that listener.
     """
+    checks = client_checks(made.ports[port])
     listeners = list(made.ports[port].values())
     has_tls, protocols = bool(listeners[0].tls), {one.protocol for one in listeners}
     name, table = f"port-{port}", made.twins[port]
-    if protocols == {"http"}:
-        return _http(name, place.outside(port), port, made, texts, place)
+    if protocols == {"http"} and len(checks) == 1:
+        return _http(name, place.outside(port), port, listeners[0].clients, made, texts, place)
     if not has_tls:
         return _part("tcp", name=name, bind=place.outside(port), first="", table=table, is_encrypted="no")
     found = [_part("tcp", name=name, bind=place.outside(port), first=_part("hello"), table=table, is_encrypted="yes")]
-    for protocol in sorted({one.protocol for one in listeners if one.tls == "terminate"}):
-        behind = f"{protocol}-{port}"
-        found.append(_part("behind", protocol=protocol, port=port, address=place.address(behind)))
+    terminators = {terminator: check for check, terminator in checks.items()}
+    streams = [one for one in listeners if (one.protocol, one.tls) == ("tcp", "terminate")]
+    for terminator in (*terminators, "tcp") if streams else terminators:
+        behind = f"{terminator}-{port}"
+        found.append(_part("behind", name=behind, address=place.address(behind)))
         bind = f"{place.bind(behind)} accept-proxy"
-        if protocol == "http":
-            found.append(_http(f"{name}-http", bind, port, made, texts, place))
+        if terminator in terminators:
+            found.append(_http(f"{name}-{terminator}", bind, port, terminators[terminator], made, texts, place))
         else:
-            bind += _tls([one for one in listeners if one.protocol == "tcp"], behind, texts, place.folder)
+            bind += _tls(streams, behind, texts, place.folder)
             found.append(_part("tcp", name=f"{name}-tcp", bind=bind, first="", table=table, is_encrypted="no"))
     return "".join(found)
 
 
-def _http(name: str, bind: str, port: int, made: Tables, texts: dict[str, str], place: HaproxySetup) -> str:
-    listeners = [one for one in made.ports[port].values() if one.protocol == "http"]
+def _http(
+    name: str, bind: str, port: int, check: ClientCheck | None, made: Tables, texts: dict[str, str], place: HaproxySetup
+) -> str:
+    """Returns the frontend for the HTTP listeners of a port that verify clients by `check`."""
+    listeners = [one for one in made.ports[port].values() if one.protocol == "http" and one.clients == check]
     values = {"table": made.twins[port], "again": made.twins[port], "unless": "", "scheme": "http", "end": END}
+    terminator = values["terminator"] = client_checks(made.ports[port])[check]
     if is_shared(made.ports[port]):  # who asks for another host than with TLS may be misdirected, which Lua finds out
         values |= {"again": "none", "unless": " || !{ req.hdr(host),strcmp(sess.sni) eq 0 }"}
     if listeners[0].tls:
-        bind += f"{_tls(listeners, f'http-{port}', texts, place.folder)} alpn h2,http/1.1"
+        bind += f"{_tls(listeners, f'{terminator}-{port}', texts, place.folder)} alpn h2,http/1.1"
         values["scheme"] = "https"
     outside_port, file = listeners[0].outside_port, f"{place.folder}/{PATHS}"
     return _part("http", name=name, bind=bind, outside_port=outside_port, map=file, **values)
 
 
-def _tls(listeners: Iterable[ProxyListener], name: str, texts: dict[str, str], folder: str) -> str:
+def _tls(listeners: Sequence[ProxyListener], name: str, texts: dict[str, str], folder: str) -> str:
     """The options of a port with these certificates. They are in a list with one host in each line, since lines have a
-    limit. The first line is for hosts that have no certificate.
+    limit. The first line is for hosts that have no certificate. All `listeners` verify clients in the same way.
     """
     lines: list[str] = []
     rest = [f"{folder}/{DEFAULT}"]
     for listener in listeners:
-        options = ""
-        if listener.clients is not None:
-            file = f"{digest(listener.clients.authorities)}.pem"
-            texts[file] = listener.clients.authorities
-            options = f" [ca-file {folder}/{file} verify {'required' if listener.clients.required else 'optional'}]"
         for certificate in listener.certificates:
             file = f"{digest(certificate.pem)}.pem"
             texts[file] = certificate.pem
-            start = f"{folder}/{file}{options}"
+            start = f"{folder}/{file}"
             if not certificate.hosts:
                 (rest if listener.host else lines).append(start)
             rest += [f"{start} {text(host)}" for host in certificate.hosts or filter(None, (listener.host,))]
     texts[f"{name}.list"] = "\n".join(dict.fromkeys((*lines, *rest))) + "\n"
-    # Where one listener lets clients with any certificate in, `routes.lua` checks those of the others.
-    is_lax = any(one.clients is not None and not one.clients.required for one in listeners)
-    return f" ssl crt-list {folder}/{name}.list{' ca-ignore-err all crt-ignore-err all' if is_lax else ''}"
+    options = f" ssl crt-list {folder}/{name}.list"
+    if (check := listeners[0].clients) is not None:
+        file = f"{digest(check.authorities)}.pem"
+        texts[file] = check.authorities
+        mode = "required" if check.required else "optional ca-ignore-err all crt-ignore-err all"
+        options += f" ca-file {folder}/{file} verify {mode}"
+    return options
 
 
 def _section(name: str, slots: Slots, way: Way, place: HaproxySetup) -> str:

@@ -40,66 +40,99 @@ end
 
 local function itself(one) return one end
 
--- Regular expressions are compiled once. One that PCRE refuses never matches.
+-- Regular expressions are compiled once.
 for _, one in pairs(routes.expressions or {}) do
-  local is_right, map = pcall(Map.new, one.file, Map._reg)
-  one.map = is_right and map
+  local is_valid, map = pcall(Map.new, one.file, Map._reg)
+  one.map = is_valid and map
 end
 
-local function is_like(pattern, value)
+-- Conditions are true, false, or the status that denies a request for which they cannot be decided.
+local UNDECIDED, INVALID = 400, 503
+
+local function matches_pattern(rule, pattern, value)
   local map = routes.expressions[pattern].map
-  return map and map:lookup(value) ~= nil
+  if not map then return rule.protects and INVALID or false end
+  local verdict = not value:find("\0", 1, true) and map:lookup(value)
+  if not verdict then return UNDECIDED end
+  return verdict == "yes"
 end
 
-local function have_all(wanted, value_of)
-  for _, one in ipairs(wanted or NONE) do
-    local value = value_of(one.name)
+-- Adds conditions on headers or query parameters to `result`. One that is false outweighs those that are undecided.
+local function match_values(result, rule, conditions, value_of)
+  for _, one in ipairs(conditions or NONE) do
+    local value = result and value_of(one.name)
     if not value then return false end
-    if one.is_regex and not is_like(one.value, value) or not one.is_regex and value ~= one.value then return false end
+    local matches = value == one.value
+    if one.is_regex then matches = matches_pattern(rule, one.value, value) end
+    if matches ~= true then result = matches end
   end
-  return true
+  return result
 end
 
 local function meets(txn, rule, path)
   if rule.method and rule.method ~= txn.f:method() then return false end
-  if rule.kind == "regex" and not is_like(rule.path, path) then return false end
+  local result = rule.kind ~= "regex" or matches_pattern(rule, rule.path, path)
+  if not result then return false end
   local headers = rule.headers and txn.http:req_get_headers()
-  return have_all(rule.headers, function(name)
+  result = match_values(result, rule, rule.headers, function(name)
     return headers[name] and table.concat(headers[name], ",", 0)
-  end) and have_all(rule.query, function(name)
+  end)
+  return match_values(result, rule, rule.query, function(name)
     local value = txn.f:url_param(name)
     return value and txn.c:url_dec(value, 1)
   end)
 end
 
--- The first of these rules that serves the request, if it comes before `best`.
-local function earlier(best, rules, txn, path)
+-- Whether a wildcard or host-less rule of a namespace may serve a host. `trusted` is nil for hosts that nobody owns.
+local function is_trusted(trusted, namespace)
+  return not trusted or not namespace or trusted[namespace] or trusted["*"]
+end
+
+-- The first of these rules that serves the request, if it comes before `best`. An undecided one only has a `status`.
+local function earlier(best, rules, txn, path, trusted)
   for _, rule in ipairs(rules or NONE) do
     if best and best.number < rule.number then return best end
-    if meets(txn, rule, path) then return rule end
+    local result = is_trusted(trusted, rule.namespace) and meets(txn, rule, path)
+    if result then return result == true and rule or { number = rule.number, status = result } end
   end
   return best
 end
 
-local function rule_of(site, txn, path)
-  local best = site.exact and earlier(nil, site.exact[path], txn, path)
+local function rule_of(site, txn, path, trusted)
+  local best = site.exact and earlier(nil, site.exact[path], txn, path, trusted)
   local prefix = site.prefix or NONE
-  if #path <= site.longest then best = earlier(best, prefix[path], txn, path) end
+  if #path <= site.longest then best = earlier(best, prefix[path], txn, path, trusted) end
   for stop = math.min(#path, site.longest + 1), 1, -1 do
-    if path:byte(stop) == SLASH then best = earlier(best, prefix[path:sub(1, stop - 1)], txn, path) end
+    if path:byte(stop) == SLASH then best = earlier(best, prefix[path:sub(1, stop - 1)], txn, path, trusted) end
   end
-  return earlier(best, site.others, txn, path)
+  return earlier(best, site.others, txn, path, trusted)
 end
 
--- The rule for a request, or the status that it gets.
-local function find(txn, port, host, path)
-  local listener = nearest(port.listeners, host, itself)
-  if port.is_shared and listener ~= nearest(port.listeners, (txn.f:ssl_fc_sni() or ""):lower(), itself) then
+local function if_trusted(listener, trusted)
+  if not listener.namespaces then return listener end
+  for _, namespace in ipairs(listener.namespaces) do
+    if is_trusted(trusted, namespace) then return listener end
+  end
+end
+
+-- The listener for a host, and the namespaces that the host's owner trusts.
+local function listener_of(port, host)
+  local trusted = port.trusted and nearest(port.trusted, host, itself)
+  return nearest(port.listeners, host, if_trusted, trusted), trusted
+end
+
+-- The rule for a request, or the status that it gets. `terminator` names the socket that has verified the client.
+local function find(txn, port, host, path, terminator)
+  if #host > MAX_HOST then return 404 end -- it would miss the rules of its wildcard
+  local listener, trusted = listener_of(port, host)
+  if port.is_shared and listener ~= listener_of(port, (txn.f:ssl_fc_sni() or ""):lower()) then
     return 421 -- another certificate, and maybe another check of clients, is for this host
   end
   if not listener then return 404 end
+  if listener.terminator ~= terminator then return 421 end
   if listener.needs_certificate and (txn.f:ssl_c_used() ~= 1 or txn.f:ssl_c_verify() ~= 0) then return 421 end
-  return nearest(listener.sites or NONE, host, rule_of, txn, path) or 404
+  local rule = nearest(listener.sites or NONE, host, rule_of, txn, path, trusted)
+  return rule and (rule.status or rule) or 404
 end
 
 local function pick(shares)
@@ -153,15 +186,9 @@ local function is_within(list, address)
   end
 end
 
--- Whether the password is that of the user, whose hash is made by Apache's variant of MD5. This takes milliseconds, so
--- what was right is remembered.
-local right = {}
-local function is_apr1(txn, hashes)
-  local password, hash = txn.f:http_auth_pass() or "", hashes[txn.f:http_auth_user() or ""]
-  if not hash or #password > MAX_PASSWORD then return false end
+-- Whether a password has this hash of Apache's variant of MD5.
+local function is_apr1(txn, password, hash)
   local salt, wanted = hash:match("^%$apr1%$([^$]*)%$(.*)$")
-  local key = txn.c:sha2(hash .. password, 256)
-  if right[key] then return true end
   local function md5(text) return txn.c:digest(text, "md5") end
   local text, length = password .. "$apr1$" .. salt, #password
   text = text .. md5(password .. salt .. password):rep(length // 16 + 1):sub(1, length)
@@ -182,8 +209,47 @@ local function is_apr1(txn, hashes)
       made, value = made .. letters:sub(value % 64 + 1, value % 64 + 1), value >> 6
     end
   end
-  right[key] = made == wanted or nil
-  return right[key]
+  return made == wanted
+end
+
+-- Hashing a password blocks the thread for all sites. These token buckets hold milliseconds of CPU, and are refilled by
+-- `rate` each second: for one client of a namespace, for a namespace, and for the whole thread.
+local HASH_BUDGETS = { { rate = 15, burst = 400 }, { rate = 50, burst = 1000 }, { rate = 150, burst = 2500 } }
+local MAX_CLIENTS = 10000
+local buckets, charges = {}, 0
+
+-- Takes `cost` from all three budgets, or returns false if one of them lacks it.
+local function charge(txn, namespace, cost)
+  local now, charged = core.now().sec, {}
+  for level, key in ipairs({ namespace .. " " .. txn.f:src(), namespace, "*" }) do
+    local budget, bucket = HASH_BUDGETS[level], buckets[key]
+    local tokens = bucket and bucket.tokens + math.max(now - bucket.time, 0) * budget.rate or budget.burst
+    if tokens < cost then return false end
+    charged[key] = { tokens = math.min(tokens, budget.burst) - cost, time = now }
+  end
+  charges = charges + 1
+  if charges > MAX_CLIENTS then buckets, charges = {}, 0 end
+  for key, bucket in pairs(charged) do buckets[key] = bucket end
+  return true
+end
+
+-- The status for a request without valid credentials. A verified password is cached for the client's address, so that
+-- those who are logged in need no budget. A wrong one clears the entry, or the cache would allow unlimited guesses.
+local verified, logins = {}, 0
+local function check_password(txn, users)
+  local user, password = txn.f:http_auth_user() or "", txn.f:http_auth_pass() or ""
+  local cost = users.costs[user]
+  if not cost or #password > MAX_PASSWORD then return 401 end
+  local key = users.list .. user .. " " .. txn.f:src()
+  local fingerprint = txn.c:sha2(key .. password, 256)
+  if verified[key] == fingerprint then return end
+  verified[key] = nil
+  if not charge(txn, users.namespace or "", cost + #password / 16) then return 429 end
+  local apr1 = users.apr1 and users.apr1[user]
+  if not (apr1 and is_apr1(txn, password, apr1) or txn.f:http_auth(users.list) == 1) then return 401 end
+  logins = logins + 1
+  if logins > MAX_CLIENTS then verified, logins = {}, 0 end
+  verified[key] = fingerprint
 end
 
 -- HTTP/2 does not say at the beginning whether there is a body.
@@ -197,8 +263,8 @@ end
 local function refusal(txn, wanted)
   local source = core.parse_addr(txn.f:src())
   if is_within(wanted.denied, source) or wanted.allowed and not is_within(wanted.allowed, source) then return 403 end
-  local users = wanted.users
-  if users and txn.f:http_auth(users.list) ~= 1 and not is_apr1(txn, users.apr1 or NONE) then return 401 end
+  local status = wanted.users and check_password(txn, wanted.users)
+  if status then return status end
   if wanted.max_body > 0 and tonumber(txn.f:req_fhdr("content-length") or 0) > wanted.max_body then return 413 end
 end
 
@@ -304,13 +370,8 @@ local function change(http, kind, changes)
   for _, name in ipairs(changes.remove or NONE) do drop(http, name) end
 end
 
-core.register_action("route", { "http-req" }, function(txn, number, outside_port)
-  local host, path = txn:get_var("txn.host") or "", txn:get_var("txn.path") or ""
-  local rule = find(txn, routes.ports[tonumber(number)], host, path)
-  if type(rule) == "number" then
-    txn:set_var("txn.backend", "status-" .. rule)
-    return
-  end
+-- Applies the filters of a rule and chooses its backend.
+local function apply(txn, rule, outside_port, host, path)
   local share = pick(rule.shares)
   local later, mirrors, new, cors, max_body = {}, {}, nil, nil, nil
   for _, filters in ipairs({ rule.filters or NONE, share and share.filters or NONE }) do
@@ -333,10 +394,6 @@ core.register_action("route", { "http-req" }, function(txn, number, outside_port
     local refused = admission and admission.auth and refused_by(txn, admission.auth, host, later)
     if refused then return finish(txn, refused, cors) end
     if admission and admission.max_body > 0 and has_unknown_length(txn) then max_body = admission.max_body end
-    if admission and admission.rate > 0 then
-      txn:set_var("txn.client", txn.f:src() .. " " .. (admission.group or ""))
-      txn:set_var("txn.in_5s", admission.rate * 5)
-    end
     if filters.request then change(txn.http, "req", filters.request) end
     if filters.response then later[#later + 1] = filters.response end
     if filters.errors then
@@ -355,7 +412,27 @@ core.register_action("route", { "http-req" }, function(txn, number, outside_port
   if #mirrors > 0 then txn:set_var("txn.mirror", 1) end
   if max_body then txn:set_var("txn.max_body", max_body) end
   txn:set_var("txn.backend", share and share.backend .. (rule.way or "") or "status-500")
-end, 2)
+end
+
+core.register_action("route", { "http-req" }, function(txn, number, outside_port, terminator)
+  local host, path = txn:get_var("txn.host") or "", txn:get_var("txn.path") or ""
+  local rule = find(txn, routes.ports[tonumber(number)], host, path, terminator)
+  if type(rule) == "number" then
+    txn:set_var("txn.backend", "status-" .. rule)
+    return
+  end
+  local admission = rule.filters and rule.filters.admission
+  if not admission or admission.rate == 0 then return apply(txn, rule, outside_port, host, path) end
+  -- HAProxy counts the request first, so that the limit also holds for password checks and `auth-url`.
+  txn:set_var("txn.client", txn.f:src() .. " " .. (admission.group or ""))
+  txn:set_var("txn.in_5s", admission.rate * 5)
+  txn:set_priv({ rule = rule, host = host, path = path })
+end, 3)
+
+core.register_action("after_rate_limit", { "http-req" }, function(txn, outside_port)
+  local found = txn:get_priv()
+  apply(txn, found.rule, outside_port, found.host, found.path)
+end, 1)
 
 -- The page for a status, if another application has those.
 local function page(txn, wanted, about)
@@ -432,14 +509,16 @@ end, 0)
 
 -- Where a connection goes that is not HTTP, by the name that the client gives for TLS.
 core.register_action("connect", { "tcp-req" }, function(txn, number, is_encrypted)
-  local host = (txn.f:req_ssl_sni() or txn.f:ssl_fc_sni() or ""):lower()
-  local listener = nearest(routes.ports[tonumber(number)].listeners, host, itself)
+  -- After TLS is terminated, only the name in that handshake counts, whatever the client sends through it.
+  local host = (txn.f:ssl_fc() == 1 and (txn.f:ssl_fc_sni() or "") or txn.f:req_ssl_sni() or ""):lower()
+  local listener, trusted = listener_of(routes.ports[tonumber(number)], host)
   if not listener then return end
   if listener.tls == "terminate" and is_encrypted == "yes" then
-    txn:set_var("txn.backend", listener.protocol .. "-" .. number)
+    txn:set_var("txn.backend", listener.terminator .. "-" .. number)
     return
   end
-  local rule = nearest(listener.sites or NONE, host, rule_of, txn, "")
+  if listener.terminator ~= "tcp" then return end -- the backends of HTTP listeners are only reached through `find`
+  local rule = nearest(listener.sites or NONE, host, rule_of, txn, "", trusted)
   local share = rule and pick(rule.shares)
   -- Without a backend the connection ends; a page with a status would be no answer.
   if share and not share.backend:find("^status%-") then txn:set_var("txn.backend", share.backend) end

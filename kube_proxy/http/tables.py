@@ -15,6 +15,8 @@ from msgspec import Struct
 from msgspec.structs import asdict, replace
 
 from kubeclient.agreements import routes
+from kubeclient.agreements.host_names import EVERY_NAMESPACE, HostClaim, trusted_namespaces
+from kubeclient.agreements.host_names import pattern as host_pattern
 
 TABLE, PATHS = "routes.table", "paths.map"
 #: Ends a whole path in the map, where a prefix ends with `/`. No request that is served has it in its path.
@@ -22,7 +24,10 @@ END = "/../"
 #: HAProxy refuses a map with a line that does not fit its buffer.
 MAX_WORD = 8192
 #: Steps of PCRE for one value. A pattern cannot raise it, and no other request waits longer than some microseconds.
-EXPRESSION = "(*LIMIT_MATCH=5000)^(?:%s)$"
+#: Decoded paths can contain line breaks, which must not change what `.` and the end of the pattern match.
+EXPRESSION = r"(*LIMIT_MATCH=5000)(?s)^(?:%s)\z"
+#: HAProxy reports an exceeded limit as a mismatch. A mismatch is therefore only certain if this opposite matches.
+OPPOSITE = r"(*LIMIT_MATCH=5000)(?s)^(?!(?:%s)\z)"
 #: Hashes of Apache's own kind, which crypt(3) does not know.
 APR1 = ":$apr1$"
 #: The end of the name of a section for single attempts. Another section, with a limit for all of them, leads there.
@@ -70,20 +75,22 @@ class Tables:
 
 
 def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> Tables:
-    made = Tables(merged(documents))
+    documents = list(documents)
+    made, claims = Tables(merged(documents)), _claims_by_port(documents)
     paths: dict[str, str] = {}
     ports: dict[int, object] = {}
     patterns: set[str] = set()
     first: dict[object, int] = {}
     for number, port in made.ports.items():
-        made.twins[number] = first.setdefault(_content(port), number)
+        trusted = _trusted(port, claims[number])
+        made.twins[number] = first.setdefault((_content(port), lua(trusted)), number)
         if made.twins[number] != number:
             continue
-        found, shared = {}, is_shared(port)
+        found, shared, checks = {}, is_shared(port), client_checks(port)
         for host, listener in port.items():
             sites, needs_certificate = {}, listener.clients is not None and listener.clients.required
             for given in listener.sites:
-                key = f"?{given.host[1:]}" if given.one_label else given.host
+                key = host_pattern(given.host, given.one_label)
                 rules = [
                     replace(rule, path=f"(?is)(?:{rule.path}).*", kind="regex") if rule.kind == "start" else rule
                     for rule in given.rules
@@ -98,13 +105,52 @@ def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> Tables:
                 is_plain = is_plain and _nearest(port, key) is listener and _shorten(f"{number}:{key}", rules, paths)
                 if not is_plain or shared:
                     sites[key] = site
-            kind = {"protocol": listener.protocol, "tls": listener.tls}
-            found[host] = {"sites": sites, "needs_certificate": needs_certificate, **kind}
-        ports[number] = {"listeners": found, "is_shared": shared}
+            found[host] = {
+                "sites": sites,
+                "needs_certificate": needs_certificate,
+                "tls": listener.tls,
+                "terminator": checks[listener.clients] if listener.protocol == "http" else "tcp",
+                "namespaces": listener.namespaces,
+            }
+        ports[number] = {"listeners": found, "is_shared": shared, "trusted": trusted}
     expressions = {one: _expression(one, made.files, folder) for one in sorted(patterns)}
     made.files[TABLE] = f"return {lua({'ports': ports, 'expressions': expressions})}\n"
     made.files[PATHS] = "".join(f"{key} {value}\n" for key, value in sorted(paths.items()))
     return made
+
+
+def client_checks(port: Port) -> dict[routes.ClientCheck | None, str]:
+    """Names the TLS terminators of a port's HTTP listeners: one for each way to verify clients.
+
+    Each has a socket of its own, with its own CA bundle and session ticket keys. So neither a certificate nor a resumed
+    session that one has accepted counts at another.
+    """
+    checks = sorted({one.clients for one in port.values() if one.protocol == "http"}, key=repr)
+    return {check: "http" if check is None else f"mtls{number}" for number, check in enumerate(checks)}
+
+
+def _claims_by_port(documents: Sequence[routes.RoutesDocument]) -> dict[int, list[HostClaim]]:
+    """Returns the claims that hold on each port. On the shared ports 80 and 443, those are the claims of everybody."""
+    shared = [claim for one in documents if not one.has_own_address for claim in one.claims or ()]
+    own: dict[int, list[HostClaim]] = {}
+    standard: set[int] = set()
+    for document in documents:
+        ports = {port: one.outside_port for one in document.listeners for port in (one.port, one.tls_port) if port}
+        for port, outside_port in ports.items():
+            own.setdefault(port, []).extend(document.claims or ())
+            if outside_port in (80, 443) and not document.has_own_address:
+                standard.add(port)
+    return own | dict.fromkeys(standard, shared)
+
+
+def _trusted(port: Port, claims: Iterable[HostClaim]) -> dict[str, dict[str, bool]]:
+    """Returns `trusted_namespaces` for Lua. It is empty if it would exclude nothing: new hosts then need no reload."""
+    catch_all = {rule.namespace for one in port.values() for site in one.sites for rule in site.rules if rule.namespace}
+    catch_all.update(*(one.namespaces for one in port.values()))
+    trusted = trusted_namespaces(claims) if catch_all else {}
+    if all(catch_all <= names or EVERY_NAMESPACE in names for names in trusted.values()):
+        return {}
+    return {host: dict.fromkeys(sorted(names), True) for host, names in sorted(trusted.items())}
 
 
 def merged(documents: Iterable[routes.RoutesDocument]) -> dict[int, Port]:
@@ -121,6 +167,8 @@ def merged(documents: Iterable[routes.RoutesDocument]) -> dict[int, Port]:
 
 def _joined(listeners: Sequence[routes.ProxyListener]) -> routes.ProxyListener:
     """The first one says how it speaks. It gets the certificates and sites of all, with one site for each host."""
+    # Documents change one at a time, so two may briefly disagree. No site may lose its verification of clients by that.
+    listeners = [one for one in listeners if one.clients in (None, listeners[0].clients)]
     parts: dict[tuple[str, bool], list[tuple[routes.RouteRule, ...]]] = {}
     for site in (site for one in listeners for site in one.sites):
         parts.setdefault((site.host, site.one_label), []).append(site.rules)
@@ -128,7 +176,9 @@ def _joined(listeners: Sequence[routes.ProxyListener]) -> routes.ProxyListener:
         routes.Site(host, tuple(sorted(chain(*some), key=lambda rule: rule.rank)) if some[1:] else some[0], one_label)
         for (host, one_label), some in parts.items()
     )
-    return replace(listeners[0], sites=sites, certificates=tuple(chain(*(one.certificates for one in listeners))))
+    certificates = tuple(chain(*(one.certificates for one in listeners)))
+    namespaces = tuple(chain(*(one.namespaces for one in listeners)))
+    return replace(listeners[0], sites=sites, certificates=certificates, namespaces=namespaces)
 
 
 def _with_tls(rule: routes.RouteRule) -> routes.RouteRule:
@@ -153,9 +203,9 @@ def is_shared(port: Port) -> bool:
 
 def _content(port: Port) -> object:
     """What makes the table of a port."""
-    if any(listener.protocol == "tcp" for listener in port.values()):
+    if any(listener.protocol == "tcp" or listener.clients for listener in port.values()):
         return id(port)  # this table also says how TLS ends, and names frontends of its port
-    return is_shared(port), frozenset((host, frozenset(one.sites), one.clients) for host, one in port.items())
+    return is_shared(port), frozenset((host, frozenset(one.sites), one.namespaces) for host, one in port.items())
 
 
 def _site(rules: Sequence[routes.RouteRule], ways: dict[str, Way]) -> dict[str, object]:
@@ -165,9 +215,18 @@ def _site(rules: Sequence[routes.RouteRule], ways: dict[str, Way]) -> dict[str, 
     for number, rule in enumerate(rules):
         path = rule.path.rstrip("/") if rule.kind == "prefix" else rule.path
         entry = {**asdict(rule), "path": path, "number": number, "way": _way(rule, ways)}
+        entry["protects"] = _protects(rule)
         (kinds[rule.kind].setdefault(path, []) if rule.kind in kinds else others).append(entry)
     longest = max((len(path.encode()) for path in kinds["prefix"]), default=0)
     return {**kinds, "others": others, "longest": longest}
+
+
+def _protects(rule: routes.RouteRule) -> bool:
+    """Returns whether a rule keeps some or all clients away from its paths."""
+    admission = rule.filters.admission if rule.filters is not None else None
+    if admission is not None and admission.restricts_clients:
+        return True
+    return all(share.backend in (routes.ABSENT, routes.NOBODY) for share in rule.shares)
 
 
 def _way(rule: routes.RouteRule, ways: dict[str, Way]) -> str:
@@ -211,11 +270,11 @@ def _shorten(host: str, rules: Sequence[routes.RouteRule], paths: dict[str, str]
 
 
 def _expression(pattern: str, files: dict[str, str], folder: str) -> dict[str, str]:
-    """A map with one key, since PCRE then compiles it once. White space would end the key."""
-    bounded = EXPRESSION % _SPACES.sub(lambda one: one[2] or f"\\x{ord(one[1] or one[3]):02x}", pattern)
+    """Writes a map from the pattern to `yes` and from its opposite to `no`. White space would end a key."""
+    escaped = _SPACES.sub(lambda one: one[2] or f"\\x{ord(one[1] or one[3]):02x}", pattern)
     name = f"{digest(pattern)}.map"
-    files[name] = f"{bounded} 1\n"
-    return {"text": bounded, "file": f"{folder}/{name}"}
+    files[name] = f"{EXPRESSION % escaped} yes\n{OPPOSITE % escaped} no\n"
+    return {"text": EXPRESSION % escaped, "file": f"{folder}/{name}"}
 
 
 def lua(value: object) -> str:
@@ -231,7 +290,8 @@ def lua(value: object) -> str:
             return lua(backend_name(value))
         case routes.Users():
             others = dict(line.split(":") for line in value.lines if APR1 in line)
-            return lua({"list": digest(repr(value)), "apr1": others})
+            costs = {line.partition(":")[0]: routes.hash_milliseconds(line) for line in value.lines}
+            return lua({"list": digest(repr(value)), "apr1": others, "costs": costs, "namespace": value.namespace})
         case Struct():
             return lua(asdict(value))
         case Mapping():

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from component_base.troubles import Troubles
-from kube_proxy.http.haproxy import ROOT, HaproxySetup, Targets
+from kube_proxy.http.haproxy import BACKEND_CIPHERS, ROOT, HaproxySetup, Targets
 from kube_proxy.http.tables import Way, digest
 from kube_proxy.policies.announcements import bound
 from kubeclient.agreements.routes import BackendTls, RouteBackend
@@ -44,6 +44,7 @@ class CheckedTls:
             backend, tls = wanted[name]
             with self._troubles.of(f"Service {backend.namespace}/{backend.service}"):
                 context = ssl.create_default_context(cadata=tls.authorities or None)
+                context.set_ciphers(BACKEND_CIPHERS)
                 context.check_hostname = False
                 context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # HAProxy is not strict either
                 if tls.client:

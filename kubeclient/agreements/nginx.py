@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from msgspec.structs import replace
 
+from kubeclient.agreements.foreign_annotations import is_for_controller, restricts_access
 from kubeclient.agreements.routes import (
     ABSENT,
     Admission,
@@ -30,27 +31,27 @@ from kubeclient.agreements.routes import (
 
 CLASS = "nginx"
 PREFIX = "nginx.ingress.kubernetes.io/"
-#: A part of the annotations with which other controllers are configured.
-FOREIGN = ".ingress.kubernetes.io/"
 Data = Mapping[str, str]
 INVALID, IGNORED = "InvalidAnnotation", "AnnotationIgnored"
+UNENFORCEABLE = "UnsupportedAccessControl"
+CLOSED = "until this is changed, all requests get status 503"
+MAX_ENTRIES = 500
+#: The spellings of Go's strconv.ParseBool, in lower case.
+_BOOLEANS = {"true": True, "t": True, "1": True, "false": False, "f": False, "0": False}
 MAX_USERS = 1000
 _PROTOCOLS = {"HTTP": "http", "HTTPS": "https", "GRPC": "h2c", "GRPCS": "https"}
 _UNITS = {"": 0, "k": 10, "m": 20, "g": 30}
 _METHODS = "GET,PUT,POST,DELETE,PATCH,OPTIONS"
 _HEADERS = "DNT,Keep-Alive,User-Agent,X-Requested-With,If-Modified-Since,Cache-Control,Content-Type,Range,Authorization"
-_BOOLEAN, _SECONDS, _NUMBER, _NAME = "true|false", r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
+_SECONDS, _NUMBER, _NAME = r"[1-9]\d{0,5}", r"\d{1,8}", r"[\w-]{1,64}"
 _HOST, _PATH = r"[\w-]+(\.[\w-]+)*", r"/[\w./~!&'()*+,;=:@-]*"
 _ALIAS = rf"(\*\.)?{_HOST}"
+_ALIASES = rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,19}}"
 #: Variables that `routes.lua` knows; others would stay in the address.
 _VARIABLE = r"\$(http_host|host|scheme|pass_access_scheme|request_uri|escaped_request_uri)\b"
 _ASKED = rf"https?://({_HOST}|\$(http_)?host)(:\d{{1,5}})?(/([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})*)?"
 _SIGNIN = rf"(https?|\$scheme)://([\w./~!&'()*+,;=:@?%-]|{_VARIABLE})+"
 _ADDRESS = rf"https?://{_HOST}(:[1-5]?\d{{1,4}})?({_PATH}(\?[\w./~!&'()*+,;=:@?%-]*)?|\$request_uri)?"
-#: Directives of nginx that keep requests away.
-_REFUSES = re.compile(
-    r"(^|[;{}])\s*(deny|auth_\w+|return\s+4\d\d|access_by_lua\w*|limit_except|internal)\b", re.MULTILINE
-)
 #: `NAME:HASH`, with a hash that takes little time: a proxy computes one for each request.
 _USER = re.compile(
     r"[\w.@+-]{1,128}:(\$2[aby]\$(0[4-9]|10)\$[\w./]{53}|\$([156]|apr1)\$[\w./]{1,16}\$[\w./]{22,86}|[\w./]{13})",
@@ -76,6 +77,12 @@ class Canary:
                 share = replace(main.shares[0], weight=self.total - new_share.weight)
                 main = replace(main, shares=(share, new_share))
             yield main
+
+
+def server_aliases(given: Data) -> list[str]:
+    """Returns the hosts in the annotation `server-alias`; none if it is invalid."""
+    text = given.get(f"{PREFIX}server-alias", "").strip()
+    return text.lower().replace(",", " ").split() if re.fullmatch(_ALIASES, text, re.ASCII) else []
 
 
 class Annotations:
@@ -105,14 +112,14 @@ class Annotations:
             connect_timeout=int(read("proxy-connect-timeout", _SECONDS, "0")),
             cookie=read("session-cookie-name", _NAME, "INGRESSCOOKIE") if read("affinity", "cookie") else "",
         )
-        self._has_expressions = read("use-regex", _BOOLEAN) == "true"
+        self._has_expressions = self._boolean("use-regex")
         self._rewrite = re.sub(r"\$(\d)", r"\\\1", read("rewrite-target", r"/([\w./~!&'()*+,;=:@-]|\$\d)*"))
-        self._always_to_https = read("force-ssl-redirect", _BOOLEAN) == "true"
-        self._to_https = read("ssl-redirect", _BOOLEAN, str(is_nginx).lower()) == "true"
+        self._always_to_https = self._boolean("force-ssl-redirect", if_invalid=True)
+        self._to_https = self._boolean("ssl-redirect", is_nginx, if_invalid=is_nginx)
         #: That of `RouteBackend`; "": the Service says it.
         self.protocol = _PROTOCOLS.get(read("backend-protocol", "|".join(_PROTOCOLS)), "")
         self.app_root = read("app-root", _PATH)
-        aliases = read("server-alias", rf"{_ALIAS}(\s*,\s*{_ALIAS}){{0,19}}").lower().replace(",", " ").split()
+        aliases = server_aliases(given) if read("server-alias", _ALIASES) else []
         self.aliases = [one for one in aliases if one not in hosts]
         if taken := hosts.intersection(aliases):
             self._refuse("server-alias", f"an Ingress has the host {', '.join(sorted(taken))}")
@@ -122,13 +129,40 @@ class Annotations:
         self.pages = read("default-backend", _HOST)
         if bool(self.errors) != bool(self.pages):
             self._refuse("custom-http-errors", "it has an effect only together with the annotation default-backend")
-        for name in sorted(name for name in given if FOREIGN in name and name not in self._known):
-            if name.startswith(PREFIX) and name.endswith("-snippet") and _REFUSES.search(given[name]):
-                text = "it keeps requests away in nginx's own language, which is not read here"
-                self._refuse(name.removeprefix(PREFIX), text, guards=True)
-                continue
+        for name in sorted(given.keys() - self._known):
+            self._report_unknown(name)
+        if self.is_protected and self.refused & {f"{PREFIX}use-regex", f"{PREFIX}rewrite-target"}:
+            self._has_expressions = True  # taken literally, the paths would match nothing, and so protect nothing
+
+    @property
+    def users(self) -> Users | None:
+        return self._filters.admission.users if self._filters.admission is not None else None
+
+    @property
+    def is_protected(self) -> bool:
+        """Whether some clients must not reach the Ingress's paths."""
+        admission = self._filters.admission
+        return self.is_closed or (admission is not None and admission.restricts_clients)
+
+    def reject_users(self, why: str) -> None:
+        """Closes the routes, and keeps their password hashes away from the proxies."""
+        self._refuse("auth-secret", why, guards=True)
+        self._filters = replace(self._filters, admission=None)
+
+    def _report_unknown(self, name: str) -> None:
+        value = self._given[name]
+        # Charts often repeat an annotation for several controllers.
+        equivalent = PREFIX + name.rpartition("/")[2]
+        is_enforced = equivalent in self._known and self._given.get(equivalent) == value
+        if restricts_access(name, value) and not (is_enforced and self.is_protected):
+            self.is_closed = True
+            text = f"annotation {name} may restrict access in a way that skiff cannot enforce; remove it, or use "
+            text += f"{PREFIX}auth-type, auth-url or allowlist-source-range instead; {CLOSED}"
+            self.complaints.append((INVALID if name.startswith(PREFIX) else UNENFORCEABLE, text))
             self.refused.add(name)
+        elif is_for_controller(name):
             self.complaints.append((IGNORED, f"annotation {name} is for another controller and has no effect"))
+            self.refused.add(name)
 
     def is_expression(self, path: str) -> bool:
         return self._has_expressions or self._rewrite not in ("", path)
@@ -162,8 +196,22 @@ class Annotations:
         text = self._read(name, rf"({word})(\s*,\s*({word})){{0,499}}", default, guards)
         return tuple(re.split(r"\s*,\s*", text)) if text else ()
 
+    def _boolean(self, name: str, default: bool = False, if_invalid: bool = False) -> bool:
+        text = self._read(name, "(?s).*").lower()
+        if text and text not in _BOOLEANS:
+            self._refuse(name, f"{text[:80]!r} is neither true nor false")
+        return _BOOLEANS.get(text, if_invalid) if text else default
+
+    def _valid_entries(self, name: str, pattern: str, default: str = "") -> tuple[str, ...]:
+        """Reads a list of what is allowed. Invalid entries are dropped: the default would allow more than was meant."""
+        entries = [entry.strip() for entry in self._read(name, "(?s).*", default).split(",")[:MAX_ENTRIES]]
+        valid = tuple(entry for entry in entries if re.fullmatch(pattern, entry, re.ASCII))
+        if invalid := [entry for entry in entries if entry and entry not in valid]:
+            self._refuse(name, f"dropped {', '.join(invalid)[:200]!r}; entries must match {pattern}")
+        return valid
+
     def _refuse(self, name: str, why: str, guards: bool = False) -> None:
-        end = "; until this is changed, all requests get status 503" if guards else ""
+        end = f"; {CLOSED}" if guards else ""
         self.complaints.append((INVALID, f"annotation {PREFIX}{name}: {why}{end}"))
         self.refused.add(PREFIX + name)
         self.is_closed |= guards
@@ -179,14 +227,14 @@ class Annotations:
         return Redirect(code, parts.scheme, parts.hostname or "", parts.port or 0)
 
     def _cors(self) -> Cors | None:
-        origins = self._words("cors-allow-origin", rf"\*|https?://(\*\.)?{_HOST}(:\d+)?", "*")
-        methods = self._words("cors-allow-methods", "[A-Z]+", _METHODS)
-        headers = self._words("cors-allow-headers", r"\*|[\w-]+", _HEADERS)
-        exposed = self._words("cors-expose-headers", r"\*|[\w-]+")
+        origins = self._valid_entries("cors-allow-origin", rf"\*|https?://(\*\.)?{_HOST}(:\d+)?", "*")
+        methods = self._valid_entries("cors-allow-methods", "[A-Z]+", _METHODS)
+        headers = self._valid_entries("cors-allow-headers", r"\*|[\w-]+", _HEADERS)
+        exposed = self._valid_entries("cors-expose-headers", r"\*|[\w-]+")
         # With nginx, browsers send no cookies if all origins are allowed. Our answers name the origin, so they would.
-        trusts = self._read("cors-allow-credentials", _BOOLEAN, "true") == "true" and "*" not in origins
+        trusts = self._boolean("cors-allow-credentials", default=True) and "*" not in origins
         age = int(self._read("cors-max-age", _NUMBER, "1728000"))
-        is_wanted = self._read("enable-cors", _BOOLEAN) == "true"
+        is_wanted = self._boolean("enable-cors")
         return Cors(origins, methods, headers, exposed, trusts, age) if is_wanted else None
 
     def _admission(self) -> Admission | None:
@@ -244,7 +292,10 @@ class Annotations:
             self._refuse("auth-secret", text)
         if not users:
             self._refuse("auth-secret", f'secret "{name}" has no users', guards=True)
-        return Users(users) if users else None
+        first_by_name: dict[str, str] = {}
+        for line in users:
+            first_by_name.setdefault(line.partition(":")[0], line)
+        return Users(tuple(first_by_name.values()), namespace) if users else None
 
     def _canary(self) -> Canary | None:
         total = int(self._read("canary-weight-total", _SECONDS, "100"))
@@ -254,6 +305,7 @@ class Annotations:
         words = (("always", True), ("never", False))
         found = [(ValueMatch(header, value or word), is_new) for word, is_new in words[: 1 if value else 2] if header]
         for word, is_new in words if cookie else ():
-            one = rf"(?:[^;]*; ?)*?{re.escape(cookie)}={word}(?:;.*)?"
+            # Each cookie matches in one way only, or a dozen of them would exceed the proxy's limit of steps.
+            one = rf"(?:[^;]*;)*? ?{re.escape(cookie)}={word}(?:;.*)?"
             found.append((ValueMatch("cookie", one, is_regex=True), is_new))
-        return Canary(tuple(found), weight, total) if self._read("canary", _BOOLEAN) == "true" else None
+        return Canary(tuple(found), weight, total) if self._boolean("canary") else None

@@ -14,6 +14,8 @@ from collections.abc import Mapping
 import msgspec
 from msgspec import Struct
 
+from kubeclient.agreements.host_names import HostClaim
+
 #: spec.controller of the IngressClass that is served.
 INGRESS_CONTROLLER = "skiff.dev/ingress"
 #: spec.controllerName of the GatewayClasses that are served.
@@ -123,6 +125,16 @@ class Users(Struct, frozen=True):
     """Each is `NAME:HASH`, for crypt(3)."""
 
     lines: tuple[str, ...]
+    #: All users of a namespace share one CPU budget for password checks.
+    namespace: str = ""
+
+
+def hash_milliseconds(line: str) -> float:
+    """Estimates the CPU time of one password check against a line of `Users`."""
+    scheme, _, rest = line.partition(":$")[2].partition("$")
+    if scheme.startswith("2"):  # bcrypt, followed by the logarithm of its rounds
+        return 0.07 * (1 << int(rest[:2]))
+    return 4.0
 
 
 class AuthRequest(Struct, frozen=True, omit_defaults=True):
@@ -137,6 +149,8 @@ class AuthRequest(Struct, frozen=True, omit_defaults=True):
     headers: tuple[str, ...] = ()
     #: Where clients go with status 401. It may have nginx's variables `$host`, `$scheme`, `$request_uri` and the like.
     signin: str = ""
+    #: The Service has not allowed this request, but it was configured before skiff required that.
+    adopted: bool = False
 
 
 class Admission(Struct, frozen=True, omit_defaults=True):
@@ -153,6 +167,10 @@ class Admission(Struct, frozen=True, omit_defaults=True):
     #: Requests a second of one client, as the mean of five seconds. Rules with the same `group` count together.
     rate: int = 0
     group: str = ""
+
+    @property
+    def restricts_clients(self) -> bool:
+        return bool(self.allowed or self.denied or self.users or self.auth)
 
 
 class ErrorPages(Struct, frozen=True, omit_defaults=True):
@@ -212,6 +230,8 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
     #: The name of a cookie that leads a client to the same endpoint again.
     cookie: str = ""
     retry: Retry | None = None
+    #: Set for rules with a wildcard or no host: they serve another namespace's host only if that trusts this one.
+    namespace: str = ""
 
     @property
     def rank(self) -> tuple[bool, int]:
@@ -263,10 +283,16 @@ class ProxyListener(Struct, frozen=True, omit_defaults=True):
     outside_port: int = 80
     #: Another port of the nodes, where the same sites are served with TLS and the certificates; clients see port 443.
     tls_port: int = 0
+    #: Set for listeners with a wildcard, as in `RouteRule`.
+    namespaces: tuple[str, ...] = ()
 
 
 class RoutesDocument(Struct, frozen=True, omit_defaults=True):
     listeners: tuple[ProxyListener, ...] = ()
+    #: None in documents from before skiff recorded the owners of hosts.
+    claims: tuple[HostClaim, ...] | None = None
+    #: It is a Gateway that shares its addresses with nobody, so its claims do not compete with those of others.
+    has_own_address: bool = False
 
 
 def size(part: RoutesDocument | RouteRule | SiteCertificate) -> int:

@@ -10,12 +10,12 @@ from urllib.parse import urlsplit
 
 from apimachinery import Obj
 from kubeclient.agreements import nginx
-from kubeclient.agreements.routes import Admission, RouteBackend, RouteFilters, RouteRule
+from kubeclient.agreements.foreign_annotations import restricts_access
+from kubeclient.agreements.host_names import SHARE_HOSTS
+from kubeclient.agreements.routes import RouteBackend, RouteFilters, RouteRule
 
 GROUP = "gateway.networking.k8s.io"
 _MAX_RULES = 16  # of a route
-#: They keep requests away.
-_GUARDS = re.compile(r".*/(auth-(type|url|tls-secret)|(white|allow|deny)list-source-range|\w+-snippet)")
 _PLAIN = "kubectl|meta.helm.sh|kubernetes.io/ingress.class"  # annotations that configure no controller
 _EQUAL = re.compile(
     f"{nginx.PREFIX}(app-root|backend-protocol|canary(-.*)?|cors-.*|enable-cors|(force-)?ssl-redirect|"
@@ -40,7 +40,7 @@ class Source:
         key = f"{self.namespace}/{self.name}"
         self.wishes = nginx.Annotations(key, self.annotations, named == nginx.CLASS, lambda key: {}, set())
         others = {one for one in self.annotations if not re.match(_PLAIN, one) and not _EQUAL.fullmatch(one)}
-        self.left = others | self.wishes.refused
+        self.left = (others | self.wishes.refused) - {SHARE_HOSTS}
 
     def paths(self) -> Iterator[tuple[Place, Obj]]:
         for rule in self.spec.get("rules") or ():
@@ -78,9 +78,8 @@ class Source:
             where = {"scheme": to.scheme or url.scheme, "hostname": to.host or url.hostname, **port}
             return _redirect([match], (url.path or "/") if to.location else "", statusCode=to.code, **where)
         made: Obj = {"matches": [match], "backendRefs": refs}
-        admission = asked.admission or Admission()
-        if self.wishes.is_closed or admission.allowed or admission.denied or admission.users or admission.auth:
-            guards = ", ".join(sorted(filter(_GUARDS.fullmatch, self.annotations)))
+        if self.wishes.is_protected:
+            guards = ", ".join(sorted(key for key, value in self.annotations.items() if restricts_access(key, value)))
             self.comments.append(f"requests get status 500: add backendRefs when something else does what {guards} did")
             del made["backendRefs"]
         if (cors := asked.cors) is not None:
@@ -198,7 +197,10 @@ def _routes(rules: dict[tuple[Source, str], list[Obj]], gateway: Obj, listeners:
                 spec |= (
                     {"hostnames": [host, *(name for name in one.wishes.aliases if name not in hosts)]} if host else {}
                 )
-                yield _object("HTTPRoute", {"name": name, "namespace": one.namespace}, **spec)
+                metadata: Obj = {"name": name, "namespace": one.namespace}
+                if SHARE_HOSTS in one.annotations:
+                    metadata["annotations"] = {SHARE_HOSTS: one.annotations[SHARE_HOSTS]}
+                yield _object("HTTPRoute", metadata, **spec)
 
 
 def _nearest(host: str, among: Collection[str]) -> str | None:

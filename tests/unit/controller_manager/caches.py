@@ -8,6 +8,8 @@ from controller_manager.certificates import root_ca, signing
 from controller_manager.cronjob.schedule import CronJob
 from controller_manager.daemonset.placement import DaemonSet
 from controller_manager.disruption.health import Budget
+from controller_manager.gateway.controller import FIRST, MORE
+from controller_manager.gateway.kinds import ROOT
 from controller_manager.ingress.routing import CLASSES as INGRESS_CLASSES
 from controller_manager.ingress.routing import INGRESSES, Ingress, IngressClass
 from controller_manager.job.views import Job
@@ -70,6 +72,7 @@ VIEWS: dict[str, type[Any]] = {
     INGRESSES: Ingress,
     SERVICE_CIDRS: ServiceCIDR,
     INGRESS_CLASSES: IngressClass,
+    **{f"{ROOT}/{plural}": view for plural, view in (FIRST | MORE).items()},
 }
 
 

@@ -16,7 +16,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from component_base.pki import CertificateAuthority
 from controller_manager.ingress import certificates, routing
 from controller_manager.ingress.certificates import names
-from controller_manager.ingress.controller import ALL, SECRETS, SHARED, IngressController, secret_name
+from controller_manager.ingress.controller import ALL, SECRETS, IngressController, secret_name
+from controller_manager.ingress.published import SHARED
 from controller_manager.ingress.routing import CLASSES, INGRESSES
 from kinds.core.secret import secret_validate
 from kubeclient.agreements.nginx import INVALID, PREFIX
@@ -279,7 +280,7 @@ def named(name: str, *extensions: x509.ExtensionType) -> dict[str, bytes]:
         x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)]),
         datetime.datetime(2026, 1, 1, tzinfo=datetime.UTC),
     )
-    made = x509.CertificateBuilder(subject, subject, key.public_key(), 1, now, now)
+    made = x509.CertificateBuilder(subject, subject, key.public_key(), 1, now, now.replace(year=2030))
     for extension in extensions:
         made = made.add_extension(extension, critical=False)
     pem, plain = serialization.Encoding.PEM, serialization.NoEncryption()

@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.unit.kube_proxy.outside import Outside
+from tests.unit.kube_proxy.tenants import Tenants
 
 
 @pytest.fixture
@@ -24,3 +25,8 @@ async def outside() -> AsyncIterator[Outside]:
         for server in made.servers.values():
             server.server.shutdown()
         shutil.rmtree(folder)
+
+
+@pytest.fixture
+def tenants(outside: Outside) -> Tenants:
+    return Tenants(outside)

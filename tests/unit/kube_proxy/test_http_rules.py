@@ -65,7 +65,7 @@ async def test_the_first_rule_whose_conditions_are_met_serves_a_request(outside:
         ("GET", "/path?animal=dolphin", ()): "path",
         ("GET", "/aa/123", ()): "expression",
         ("GET", "/aa/1234", ()): "404",
-        ("GET", "/" + "a" * 40, ()): "404",
+        ("GET", "/" + "a" * 40, ()): "400",  # undecided within the limit of steps
         ("GET", "/", ("color", "red light")): "colors",
         ("GET", "/(", ()): "404",
     }

@@ -1,0 +1,35 @@
+"""Warning events for Gateways, ListenerSets and routes. Pure."""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from controller_manager.gateway.decision import Decision
+from controller_manager.gateway.kinds import GROUP, Gateway, Route
+from controller_manager.ingress.certificates import ExpiryCheck
+from controller_manager.ingress.host_owners import NOT_SHARED, STILL_SHARED
+from kubeclient.agreements.nginx import UNENFORCEABLE
+from kubeclient.events import reference_to
+from kubeclient.plan import Event
+
+
+def warnings(decision: Decision, routes: Mapping[str, Iterable[Route]], expiry: ExpiryCheck) -> Iterator[Event]:
+    """Yields an event for each expired certificate, contested host and closed route. `routes` are by kind."""
+    for state in decision.gateways.values():
+        for message in state.notices:
+            yield _warning("Gateway", state.gateway, STILL_SHARED, message)
+        for listener in state.listeners:
+            kind = "Gateway" if listener.owner is state.gateway else "ListenerSet"
+            for reason, message in expiry.warnings(listener.secrets):
+                yield _warning(kind, listener.owner, reason, message)
+            if listener.is_conflicted and listener.refused is not None:
+                yield _warning(kind, listener.owner, *listener.refused)
+    for kind, found in routes.items():
+        for route in found:
+            for parent in decision.routes.get((kind, route.metadata.key), ()):
+                for message in parent.denials:
+                    yield _warning(kind, route, NOT_SHARED, message)
+                if parent.unresolved is not None and parent.unresolved[0] == UNENFORCEABLE:
+                    yield _warning(kind, route, *parent.unresolved)
+
+
+def _warning(kind: str, about: Gateway | Route, reason: str, message: str) -> Event:
+    return Event(reference_to(f"{GROUP}/v1", kind, about.metadata), "Warning", reason, message)

@@ -1,0 +1,113 @@
+"""Applies host ownership to Gateways, ListenerSets and routes. Pure.
+
+A listener claims its `hostname`, and a route the hosts that it has in common with the listeners that admit it. Only
+specs count, so a listener keeps its host while its certificate is missing. A listener with a hostname delegates it to
+what `allowedRoutes` and `allowedListeners` admit, on that Gateway only.
+"""
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from controller_manager.gateway.kinds import GROUP, Gateway, Listener, Route
+from controller_manager.gateway.listeners import Labels, ListenerState, intersect, selects
+from controller_manager.ingress.certificates import sni_names
+from controller_manager.ingress.host_owners import HostOwners, HostRequest, Published, is_solver, solves_for_all
+from kubeclient.agreements.host_names import SHARE_HOSTS, HostClaim, listed_namespaces, overlapping, pattern
+from kubeclient.agreements.routes import SiteCertificate
+
+#: A Gateway or ListenerSet, and its Gateway.
+Parent = tuple[Gateway, Gateway]
+
+
+class GatewayHosts:
+    """Call `add_route` for each route, then `resolve`, then the queries.
+
+    `parents` are by kind and key, Gateways first. Unless `is_shared`, each Gateway has its own address, and so its own
+    set of owners.
+    """
+
+    def __init__(self, parents: Mapping[tuple[str, str], Parent], labels: Labels, is_shared: bool) -> None:
+        self._parents, self._labels, self._is_shared = parents, labels, is_shared
+        #: By Gateway and hostname.
+        self._listeners: dict[tuple[str, str], list[tuple[Gateway, Listener]]] = {}
+        self._requests: list[HostRequest] = []
+        self._owners: dict[str, HostOwners] = {}
+        #: Warnings about hosts that are shared since the upgrade, by Gateway.
+        self.notices: dict[str, list[str]] = {}
+        for owner, gateway in parents.values():
+            for listener in owner.spec.listeners:
+                if host := listener.hostname.lower():
+                    self._listeners.setdefault((gateway.metadata.key, host), []).append((owner, listener))
+                    self._requests.append(self._request(owner, (owner, gateway), host))
+
+    def add_route(self, route: Route) -> None:
+        if not _is_solver(route):
+            self._requests += self._route_requests(route)
+
+    def resolve(self, published: Published) -> None:
+        by_gateway: dict[str, list[HostRequest]] = {gateway.metadata.key: [] for _, gateway in self._parents.values()}
+        for request in self._requests:
+            by_gateway[request.source].append(request)
+        shared = HostOwners(published, self._requests) if self._is_shared else None
+        for key, requests in by_gateway.items():
+            own = {key: published.own[key]} if key in published.own else {}
+            owners = self._owners[key] = shared or HostOwners(Published(own), requests)
+            self.notices[key] = sorted(set(filter(None, map(owners.upgrade_notice, requests))))
+
+    def denial(self, user: Gateway | Route, parent: Parent, host: str) -> str:
+        """Returns why a route, or a listener of a Gateway or ListenerSet, may not use a host; "" if it may."""
+        request = self._request(user, parent, host)
+        owners = self._owners[request.source]
+        if isinstance(user, Route) and _is_solver(user):
+            return "" if solves_for_all(request.namespace, self._labels(request.namespace)) else owners.borrow(request)
+        return owners.denial(request)
+
+    def claims(self, gateway: str) -> tuple[HostClaim, ...]:
+        return self._owners[gateway].claims(gateway)
+
+    def certificates(self, listener: ListenerState, gateway: Gateway) -> Iterator[SiteCertificate]:
+        """Yields the certificates of a listener without a hostname, which the proxy selects by the names in them."""
+        owners, parent = self._owners[gateway.metadata.key], (listener.owner, gateway)
+        names = {certificate: sni_names(certificate.pem) for certificate in listener.certificates}
+        unnamed = sorted(set(listener.sites).difference(*names.values()))
+        for certificate, listed in names.items():
+            requests = {name: self._request(listener.owner, parent, pattern(name, one_label=True)) for name in listed}
+            hosts = [name for name, request in requests.items() if not owners.borrow(request)]
+            if listed and len(hosts) == len(listed):
+                yield certificate
+                hosts = []
+            if self._is_shared:  # an exact entry wins over another namespace's certificate for the same wildcard
+                hosts += [host for host in unnamed if f"*.{host.partition('.')[2]}" in listed]
+            if hosts:
+                yield SiteCertificate(certificate.pem, tuple(hosts))
+
+    def _route_requests(self, route: Route) -> Iterable[HostRequest]:
+        namespace = route.metadata.namespace
+        for ref in route.spec.parentRefs:
+            parent = self._parents.get((ref.kind, f"{ref.namespace or namespace}/{ref.name}"))
+            if parent is None or ref.group != GROUP:
+                continue
+            for listener in parent[0].spec.listeners:
+                is_named = ref.sectionName in (None, listener.name) and ref.port in (None, listener.port)
+                if is_named and selects(listener.allowedRoutes.namespaces, parent[0], namespace, self._labels):
+                    for host in intersect(listener.hostname, route.spec.hostnames):
+                        yield self._request(route, parent, host)
+
+    def _request(self, user: Gateway | Route, parent: Parent, host: str) -> HostRequest:
+        holder, gateway = parent
+        namespace = user.metadata.namespace
+        delegated_by = set()
+        for hostname in overlapping(host):
+            for owner, listener in self._listeners.get((gateway.metadata.key, hostname), ()):
+                allowed = listener.allowedRoutes.namespaces
+                admits_route = isinstance(user, Route) and selects(allowed, owner, namespace, self._labels)
+                admits_set = owner is gateway and holder is not gateway
+                if admits_route or admits_set:
+                    delegated_by.add((owner.metadata.namespace, hostname))
+        parents = tuple(sorted({holder.metadata.namespace, gateway.metadata.namespace} - {namespace}))
+        shared_with = listed_namespaces(user.metadata.annotations, SHARE_HOSTS)
+        return HostRequest(gateway.metadata.key, host, namespace, shared_with, parents, frozenset(delegated_by))
+
+
+def _is_solver(route: Route) -> bool:
+    matches = (match for rule in route.spec.rules for match in rule.matches or [{}])
+    return is_solver([(match.get("path") or {}).get("value", "/") for match in matches])

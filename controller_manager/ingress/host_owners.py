@@ -1,0 +1,207 @@
+"""Decides which namespaces may use a host name, for Ingresses and Gateways at the same addresses. Pure.
+
+`kubeclient/agreements/host_names.py` describes the claims that record the result.
+"""
+
+import re
+from collections.abc import Iterable, Mapping, Sequence, Set
+from dataclasses import dataclass, field
+from itertools import count
+
+import msgspec
+
+from kubeclient.agreements.host_names import (
+    ADOPTED,
+    EVERY_NAMESPACE,
+    SHARE_HOSTS,
+    HostClaim,
+    overlapping,
+    pattern,
+)
+from kubeclient.agreements.routes import MAX_BYTES, RoutesDocument
+
+#: Reasons of events and conditions.
+NOT_SHARED, STILL_SHARED = "HostNotShared", "HostSharedSinceUpgrade"
+#: Label of a Namespace whose ACME HTTP-01 solvers may answer for every host.
+ACME_SOLVER = "skiff.dev/acme-solver"
+#: RFC 8555, section 8.3.
+_CHALLENGE = re.compile(r"/\.well-known/acme-challenge/[\w-]+", re.ASCII)
+
+
+def is_solver(paths: Sequence[str]) -> bool:
+    """Returns whether an object with these paths serves nothing but ACME challenges. It then claims no host."""
+    return bool(paths) and all(map(_CHALLENGE.fullmatch, paths))
+
+
+def solves_for_all(namespace: str, labels: Mapping[str, str]) -> bool:
+    """Returns whether a namespace with these labels may answer challenges for the hosts of others.
+
+    Whoever answers can obtain a certificate for the host, and anybody can copy a solver's labels. So this depends on
+    the Namespace object, which its tenants cannot edit.
+    """
+    return labels.get(ACME_SOLVER, "true" if namespace == "cert-manager" else "") == "true"
+
+
+@dataclass(frozen=True, slots=True)
+class HostRequest:
+    """An object's use of a host pattern. `source` is the key of the Ingress or Gateway whose document has it."""
+
+    source: str
+    host: str
+    namespace: str
+    shared_with: tuple[str, ...] = ()
+    parents: tuple[str, ...] = ()
+    #: (namespace, hostname) of the listeners that admit the object by `allowedRoutes` or `allowedListeners`.
+    delegated_by: frozenset[tuple[str, str]] = frozenset()
+
+
+@dataclass(frozen=True, slots=True)
+class Published:
+    """The documents that are served now, by the key of their Ingress or Gateway."""
+
+    own: Mapping[str, RoutesDocument] = field(default_factory=dict)
+    #: Those of the other controller, at the same addresses.
+    other: Mapping[str, RoutesDocument] = field(default_factory=dict)
+
+
+class HostOwners:
+    """The owners of all hosts after `requests`. Published claims keep their order, new ones follow as given."""
+
+    def __init__(self, published: Published, requests: Iterable[HostRequest]) -> None:
+        self._orders: dict[tuple[str, str], int] = {}
+        self._owners: dict[str, dict[str, int]] = {}
+        self._grants: dict[tuple[str, str], set[str]] = {}
+        self._accepted: dict[str, dict[HostClaim, None]] = {}
+        self._results: dict[HostRequest, str] = {}
+        #: What documents from before the upgrade serve, as (source, host).
+        self._adoptable = {
+            (source, host)
+            for source, document in published.own.items()
+            if document.claims is None
+            for host in _routed_hosts(document) | _certified_hosts(document)
+        }
+        others = _claims(published.other)
+        for claim in sorted((*_claims(published.own), *others), key=lambda claim: claim.order):
+            self._orders.setdefault((claim.namespace, claim.host), claim.order)
+        self._next_order = count(max(self._orders.values(), default=ADOPTED) + 1)
+        queue: list[tuple[HostClaim, HostRequest | None]] = [(claim, None) for claim in others]
+        queue += [(self._claim(request), request) for request in dict.fromkeys(requests)]
+        for claim, _ in queue:
+            self._grants.setdefault((claim.namespace, claim.host), set()).update(claim.shared_with, claim.parents)
+        for claim, request in sorted(queue, key=lambda entry: (entry[0].order, entry[0].namespace)):
+            is_new = request is not None and claim.order != ADOPTED
+            if is_new and not claim.host:
+                continue
+            reason = self._conflict(request) if request is not None and is_new else ""
+            if request is not None:
+                self._results[request] = reason
+            if not reason:
+                self._accept(claim, request)
+
+    def denial(self, request: HostRequest) -> str:
+        """Returns why a request is denied, or ""."""
+        return self._results[request] if request in self._results else self.borrow(request)
+
+    def borrow(self, request: HostRequest) -> str:
+        """Returns why a use that confers no ownership is denied, or "". Certificates and ACME solvers are such uses."""
+        reason = self._conflict(request) if request.host else ""
+        if reason and self._is_adopted(request):
+            self._accept(self._claim(request), request)
+            return ""
+        return reason
+
+    def claims(self, source: str) -> tuple[HostClaim, ...]:
+        """Returns the claims to publish for an Ingress or Gateway, the oldest first."""
+        return tuple(sorted(self._accepted.get(source, ()), key=lambda claim: (claim.order, repr(claim))))
+
+    def upgrade_notice(self, request: HostRequest) -> str:
+        """Returns a warning if other namespaces serve the host only because they did before the upgrade, or ""."""
+        if not request.host or not self._is_adopted(request):
+            return ""
+        delegated = {host for _, host in request.delegated_by}
+        others = {
+            namespace
+            for host in (*overlapping(request.host), "")
+            if host not in delegated
+            for namespace, order in self._owners.get(host, {}).items()
+            if order == ADOPTED
+            and not self._shares(request.namespace, request.host, namespace)
+            and not self._shares(namespace, host, request.namespace)
+        }
+        if not others:
+            return ""
+        names = ",".join(sorted(others)[:10])
+        return (
+            f"host {_shown(request.host)} stays shared with namespace {names}, whose rules covered it before the "
+            f"upgrade; confirm this with the annotation {SHARE_HOSTS}={names}, or remove those rules"
+        )
+
+    def _is_adopted(self, request: HostRequest) -> bool:
+        order = self._orders.get((request.namespace, request.host))
+        return order == ADOPTED or (request.source, request.host) in self._adoptable
+
+    def _claim(self, request: HostRequest) -> HostClaim:
+        order = ADOPTED
+        if not self._is_adopted(request):
+            order = self._orders.setdefault((request.namespace, request.host), next(self._next_order))
+        return HostClaim(request.host, request.namespace, order, request.shared_with, request.parents)
+
+    def _accept(self, claim: HostClaim, request: HostRequest | None) -> None:
+        owners = self._owners.setdefault(claim.host, {})
+        if not owners or claim.order == ADOPTED:
+            owners[claim.namespace] = claim.order
+        if request is not None:
+            self._accepted.setdefault(request.source, {})[claim] = None
+
+    def _shares(self, owner: str, host: str, namespace: str) -> bool:
+        granted = self._grants.get((owner, host), ())
+        return namespace == owner or namespace in granted or EVERY_NAMESPACE in granted
+
+    def _conflict(self, request: HostRequest) -> str:
+        oldest = float("inf")
+        for host in overlapping(request.host):
+            owners = self._owners.get(host)
+            if not owners or min(owners.values()) >= oldest:
+                continue  # a wildcard has no say over names that were taken before it
+            oldest = min(owners.values())
+            is_delegated = any((owner, host) in request.delegated_by for owner in owners)
+            if not is_delegated and not any(self._shares(owner, host, request.namespace) for owner in owners):
+                return (
+                    f"host {_shown(request.host)} belongs to namespace {min(owners)}, which used {_shown(host)} first; "
+                    f"to share it, annotate the Ingress, Gateway or route there with {SHARE_HOSTS}={request.namespace}"
+                )
+        return ""
+
+
+def fitting(claims: Sequence[HostClaim]) -> tuple[HostClaim, ...]:
+    """Returns the first claims that fit into half a document, for an object that is too large to be served."""
+    total = 0
+    for number, claim in enumerate(claims):
+        total += len(msgspec.json.encode(claim)) + len(",")
+        if total > MAX_BYTES // 2:
+            return tuple(claims[:number])
+    return tuple(claims)
+
+
+def _claims(documents: Mapping[str, RoutesDocument]) -> list[HostClaim]:
+    claims: list[HostClaim] = []
+    for source, document in documents.items():
+        if document.claims is not None:
+            claims += document.claims
+        else:
+            claims += [HostClaim(host, source.partition("/")[0]) for host in _routed_hosts(document)]
+    return claims
+
+
+def _routed_hosts(document: RoutesDocument) -> Set[str]:
+    hosts = {listener.host for listener in document.listeners if listener.host}
+    return hosts | {pattern(site.host, site.one_label) for listener in document.listeners for site in listener.sites}
+
+
+def _certified_hosts(document: RoutesDocument) -> Set[str]:
+    certificates = (certificate for listener in document.listeners for certificate in listener.certificates)
+    return {pattern(host, one_label=True) for certificate in certificates for host in certificate.hosts}
+
+
+def _shown(host: str) -> str:
+    return host.replace("?", "*")

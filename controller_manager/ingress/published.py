@@ -1,0 +1,41 @@
+"""Reads back the routes that the Ingress and Gateway controllers have published."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from controller_manager.views import Secret
+from kubeclient.agreements.routes import TYPE, RoutesDocument, unpack
+
+#: Annotations of a published Secret, with the `namespace/name` of the object it was made from.
+INGRESS_SOURCE, GATEWAY_SOURCE = "skiff.dev/ingress", "skiff.dev/gateway"
+#: Annotation of a Gateway's Secret: whether it uses ports 80 or 443 of the Ingresses' Service.
+SHARED = "skiff.dev/shares-ports"
+
+
+class PublishedDocuments:
+    """Decodes each version of a Secret once."""
+
+    def __init__(self) -> None:
+        self._cache: dict[tuple[str, str], RoutesDocument] = {}
+
+    def read(self, secrets: Iterable[Secret]) -> tuple[dict[str, RoutesDocument], dict[str, RoutesDocument]]:
+        """Returns the documents of Ingresses and of Gateways, by their keys. `secrets` are those of our namespace."""
+        cached, self._cache = self._cache, {}
+        found: dict[str, dict[str, RoutesDocument]] = {INGRESS_SOURCE: {}, GATEWAY_SOURCE: {}}
+        for secret in secrets:
+            for annotation, documents in found.items():
+                if secret.type == TYPE and (source := secret.metadata.annotations.get(annotation)):
+                    version = secret.metadata.name, secret.metadata.resourceVersion
+                    documents[source] = self._cache[version] = cached.get(version) or _decode(secret)
+        return found[INGRESS_SOURCE], found[GATEWAY_SOURCE]
+
+
+def _decode(secret: Secret) -> RoutesDocument:
+    try:
+        document = unpack(secret.data)
+    except ValueError:  # the proxies do not serve it either
+        return RoutesDocument()
+    if document.claims is None and secret.metadata.annotations.get(SHARED) == "false":
+        return replace(document, has_own_address=True)
+    return document

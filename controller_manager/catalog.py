@@ -140,7 +140,7 @@ def _tokens(parts: Parts) -> Controller | None:
     except (OSError, ValueError) as error:
         fail(PROGRAM, f"--service-account-private-key-file: {error}")
     authority = content_of(parts.values, "root-ca-file") if parts.values["root-ca-file"] else b""
-    with_token = "default" if parts.values["classic-tokens"] else ""
+    with_token = "kube-system/default" if parts.values["classic-tokens"] else ""
     return TokensController(parts.informers, parts.client, key, authority, system_rng(), with_token)
 
 

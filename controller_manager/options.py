@@ -32,7 +32,7 @@ def flags() -> FlagSet:
     found.boolean("allocate-node-cidrs", False, "Give every node a part of --cluster-cidr.")
     which = "Each controller writes as its own ServiceAccount in kube-system, with that account's rights and no more."
     found.boolean("use-service-account-credentials", False, which)
-    found.boolean("classic-tokens", True, "Give each account `default` a Secret with a token that never expires.")
+    found.boolean("classic-tokens", True, "Give kube-system/default a Secret with a token that never expires.")
     found.string("root-ca-file", "", "Certificate that pods verify the apiserver with, published in every namespace.")
     found.string("service-account-private-key-file", "", "Key that signs tokens kept in Secrets.")
     found.string("cluster-signing-cert-file", "", "Authority that signs certificate requests of all signers.")

@@ -116,6 +116,7 @@ class Agent:
             cgroup_version=self.cgroups.version,
             swap_bytes=self.swap_bytes if self.cgroups.limits_swap(self.settings.cgroup_root) else None,
             seccomp_root=str(self.settings.root / "seccomp"),
+            seccomp_default=self.settings.seccomp_default,
             allocatable=self.state.allocatable,
         )
 

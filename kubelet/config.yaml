@@ -106,7 +106,7 @@ properties:
   mergeDefaultEvictionSettings: {}
   podsPerCore: {flag: pods-per-core}
   enableControllerAttachDetach: {default: true}
-  protectKernelDefaults: {}
+  protectKernelDefaults: {flag: protect-kernel-defaults}
   makeIPTablesUtilChains: {default: true}
   iptablesMasqueradeBit: {default: 14}
   iptablesDropBit: {default: 15}
@@ -171,7 +171,7 @@ properties:
   reservedMemory: {x-kubernetes-preserve-unknown-fields: true}
   enableProfilingHandler: {default: true}
   enableDebugFlagsHandler: {default: true}
-  seccompDefault: {}
+  seccompDefault: {flag: seccomp-default}
   memoryThrottlingFactor: {default: 0.9}
   memoryReservationPolicy: {default: None}
   registerWithTaints:

@@ -9,7 +9,7 @@ from apimachinery.quantity import Quantity
 from component_base.flags import Flag, FlagSet, Values
 from component_base.handshakes import USUAL, Handshakes
 from kinds.podspec.resources import add, amounts
-from kubelet import shutdown_order
+from kubelet import kernel_defaults, shutdown_order
 from kubelet.backoff import INITIAL, MAXIMUM
 from kubelet.containers.amounts import whole
 from kubelet.containers.sysctls import allowed_sysctls
@@ -17,12 +17,15 @@ from kubelet.devices import cpus as cpu_manager
 from kubelet.devices import topology as numa
 from kubelet.images import providers
 from kubelet.images.records import NEVER_PRELOADED, POLICIES, Verification
+from kubelet.machine import process_count
 from kubelet.thresholds import Evictions, parse_hard, thresholds
 from serving import config_file, upstreams_flags
 
 EVICTION_HARD = (
     "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<15%,imagefs.inodesFree<5%"
 )
+#: The default PID limit of a pod, threads included. Upstream has none, so one pod can exhaust the host's PIDs.
+POD_MAX_PIDS = 16_384
 #: What the flag --config takes.
 CONFIGURATION = Path(__file__).with_name("config.yaml")
 
@@ -58,6 +61,7 @@ class KubeletSettings:
     port: int = flag(10250, "port of the HTTPS API", 0, 65535)
     healthz_bind_address: str = flag("127.0.0.1", "where /healthz listens")
     healthz_port: int = flag(10248, "port of /healthz, 0 for none", 0, 65535)
+    read_only_port: int = flag(0, "must be 0: there is no unauthenticated read-only API", 0, 0)
     tls_cert_file: Path | None = flag(None, "the HTTPS API's certificate (default: self-signed in --cert-dir)")
     tls_private_key_file: Path | None = flag(None, "the key to --tls-cert-file")
     handshakes: Handshakes = USUAL
@@ -89,6 +93,8 @@ class KubeletSettings:
     max_pods: int = flag(110, "pods this node takes", 0)
     pods_per_core: int = flag(0, "pods this node takes for each of its CPUs, if that is less, 0 for any number", 0)
     pod_pids_limit: int | None = None
+    seccomp_default: bool = flag(False, "use the seccomp profile RuntimeDefault for containers that specify none")
+    protect_kernel_defaults: bool = flag(False, "exit if kernel tunables differ from those that Kubernetes expects")
     #: The first and the longest, in seconds.
     restart_delays: tuple[float, float] = INITIAL, MAXIMUM
     container_log_max_size: int = 10 << 20
@@ -159,7 +165,8 @@ def flags() -> FlagSet:
 
 
 def _limits(known: FlagSet) -> None:
-    known.integer("pod-max-pids", -1, "process limit of a pod, -1 for none")
+    _, host_pids = process_count()
+    known.integer("pod-max-pids", min(POD_MAX_PIDS, host_pids // 2), "PID limit of a pod, -1 for none")
     known.add(Flag("container-log-max-size", 10 << 20, "size at which a log file is rotated", "10Mi", whole))
     known.mapping("system-reserved", {}, "resources kept for the system, e.g. cpu=200m,memory=150M")
     known.mapping("kube-reserved", {}, "resources kept for the services of the cluster")
@@ -179,6 +186,8 @@ def from_flags(values: Values, hostname: str) -> KubeletSettings:
     if bool(values["tls-cert-file"]) != bool(values["tls-private-key-file"]):
         raise ValueError("--tls-cert-file and --tls-private-key-file belong together; give both or neither")
     allowed_sysctls("", values["allowed-unsafe-sysctls"])  # raises for invalid names
+    if values["protect-kernel-defaults"]:
+        kernel_defaults.check()
     parent = values["cgroup-root"].strip("/")
     chosen = {**values, "cgroup-root": f"{parent}/kubepods" if parent else "kubepods"}
     if not values.given("cert-dir"):

@@ -3,7 +3,7 @@ kubernetes.io/service-account-token, which are deleted together with their accou
 
 Such tokens do not expire.
 
-Since 1.24, upstream creates no such Secrets by itself. With --classic-tokens, the `default` account of each namespace
+Since 1.24, upstream creates no such Secrets by itself. With --classic-tokens, the `default` account of kube-system
 gets one, called `default-token-…`, so that older instructions for bearer tokens still work; see README.
 """
 
@@ -55,7 +55,7 @@ class TokensController(Controller):
     def __init__(
         self, informers: Informers, client: RestClient, key: jwt.PrivateKey, root_ca: bytes, rng: Rng, with_token: str
     ) -> None:
-        """`with_token`: accounts of this name get a Secret automatically; "" for none."""
+        """`with_token`: the ServiceAccount (NAMESPACE/NAME) that gets a Secret automatically; "" for none."""
         self._client, self._key = client, key
         self._root_ca = base64.b64encode(root_ca).decode()
         self._rng = rng
@@ -114,7 +114,7 @@ class TokensController(Controller):
         return Plan([batch], wait or None)
 
     def _first(self, account: Meta) -> list[Action]:
-        if account.name != self._with_token:
+        if f"{account.namespace}/{account.name}" != self._with_token:
             return []
         name = f"{account.name}-token-{suffix(self._rng)}"
         notes = {ACCOUNT_NAME: account.name, ACCOUNT_UID: account.uid}

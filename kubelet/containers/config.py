@@ -112,7 +112,7 @@ def container_config(
         tty=container.tty,
         linux=cri.LinuxContainerConfig(
             resources=container_resources(pod, container, node),
-            security_context=container_security(pod, container, image, node.seccomp_root, target_id),
+            security_context=container_security(pod, container, image, node, target_id),
         ),
     )
     if decided_at:

@@ -27,6 +27,8 @@ class NodeFacts:
     swap_bytes: int | None = None
     #: The folder with the node's own seccomp profiles.
     seccomp_root: str = "/var/lib/kubelet/seccomp"
+    #: Whether containers without a seccomp profile get RuntimeDefault instead of Unconfined.
+    seccomp_default: bool = False
 
 
 #: (configmaps | secrets, namespace, name)

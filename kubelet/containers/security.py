@@ -2,7 +2,7 @@
 
 from msgspec.structs import asdict
 
-from kubelet.containers.facts import ConfigError
+from kubelet.containers.facts import ConfigError, NodeFacts
 from kubelet.pod import Container, Pod, Profile, SecurityContext, SELinuxOptions
 from skiff_pb.cri import runtime_pb2 as cri
 
@@ -42,13 +42,17 @@ def namespace_options(pod: Pod, target_id: str = "") -> cri.NamespaceOption:
     return options
 
 
-def seccomp(profile: Profile | None, root: str) -> cri.SecurityProfile:
-    """`root` is the folder with the node's own profiles. Raises ConfigError if a localhost profile has no name."""
-    if profile is None or profile.type != "Localhost":
-        return cri.SecurityProfile(profile_type=profile.type if profile is not None else "Unconfined")
+def seccomp(profile: Profile | None, node: NodeFacts) -> cri.SecurityProfile:
+    """Converts a seccomp profile to CRI. Raises ConfigError if a localhost profile has no name."""
+    if profile is None:
+        return cri.SecurityProfile(profile_type="RuntimeDefault" if node.seccomp_default else "Unconfined")
+    if profile.type != "Localhost":
+        return cri.SecurityProfile(profile_type=profile.type)
     if not profile.localhostProfile:
         raise ConfigError("localhostProfile must be set if seccompProfile type is Localhost.")
-    return cri.SecurityProfile(profile_type="Localhost", localhost_ref=f"{root}/{profile.localhostProfile}")
+    return cri.SecurityProfile(
+        profile_type="Localhost", localhost_ref=f"{node.seccomp_root}/{profile.localhostProfile}"
+    )
 
 
 def _selinux(options: SELinuxOptions | None) -> cri.SELinuxOption | None:
@@ -62,7 +66,7 @@ def supplemental_groups(pod: Pod) -> list[int]:
 
 
 def container_security(
-    pod: Pod, container: Container, image: cri.Image, seccomp_root: str, target_id: str = ""
+    pod: Pod, container: Container, image: cri.Image, node: NodeFacts, target_id: str = ""
 ) -> cri.LinuxContainerSecurityContext:
     own = container.securityContext or SecurityContext()
     shared, groups = pod.spec.securityContext, cri.SupplementalGroupsPolicy
@@ -73,7 +77,7 @@ def container_security(
         namespace_options=namespace_options(pod, target_id),
         supplemental_groups=supplemental_groups(pod),
         supplemental_groups_policy=groups.Strict if shared.supplementalGroupsPolicy == "Strict" else groups.Merge,
-        seccomp=seccomp(own.seccompProfile or shared.seccompProfile, seccomp_root),
+        seccomp=seccomp(own.seccompProfile or shared.seccompProfile, node),
         selinux_options=_selinux(own.seLinuxOptions or shared.seLinuxOptions),
     )
     user = run_as_user(pod, container)

@@ -101,8 +101,8 @@ PODS = click.option(
 @click.option(
     "--classic-tokens/--no-classic-tokens",
     default=None,
-    help="Give accounts `default` everlasting tokens, and that of kube-system the right to read, as the recipe in the "
-    "README needs it. On, but for new clusters with --no-pods. Give it on each master.",
+    help="Give ServiceAccount kube-system/default a long-lived token and read access, for the README's curl recipe. "
+    "On by default, except for new clusters with --no-pods. Pass it on each control-plane node.",
 )
 @click.option(
     "--metrics",

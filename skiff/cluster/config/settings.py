@@ -147,7 +147,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     load_balancer_pool: tuple[str, ...] = ()  # addresses for Services of type LoadBalancer; empty: those of the nodes
     disabled_addons: tuple[str, ...] = ()  # see `skiff addons`
     history: float = 0  # seconds of past states that the store keeps at least; 0: the apiserver's default, five minutes
-    classic_tokens: bool = True  # whether accounts `default` have everlasting tokens, and that of kube-system may read
+    classic_tokens: bool = True  # whether kube-system/default has a long-lived token and read access
     metrics: Literal["host", "pods"] = "host"  # from where those of scheduler, controller manager and proxy can be read
     extra_config: Mapping[str, str] = {}  # further flags of services: `SERVICE.FLAG` -> value
     backups: Backups | None = None  # made at regular times by this host

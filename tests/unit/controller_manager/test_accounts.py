@@ -45,7 +45,7 @@ def caches() -> Caches:
 
 @pytest.fixture
 def tokens(caches: Caches) -> TokensController:
-    return TokensController(caches.informers, caches.api.client(), KEY, b"ROOT", seeded(1), "default")
+    return TokensController(caches.informers, caches.api.client(), KEY, b"ROOT", seeded(1), "x/default")
 
 
 def test_every_namespace_gets_a_default_account(caches: Caches) -> None:
@@ -72,6 +72,16 @@ def test_the_default_account_gets_a_token_that_names_it(caches: Caches, tokens: 
     assert claims["kubernetes.io/serviceaccount/service-account.uid"] == "uid-default"
     caches.put(SECRETS, made.body)
     assert tokens.reconcile("x/default", NOW).is_empty
+
+
+def test_other_namespaces_get_no_token_and_keep_an_existing_one(caches: Caches) -> None:
+    tokens = TokensController(caches.informers, caches.api.client(), KEY, b"ROOT", seeded(1), "kube-system/default")
+    caches.put(ACCOUNTS, {"metadata": {"name": "default", "namespace": "kube-system"}})
+    caches.put(ACCOUNTS, account())
+    assert creates(tokens.reconcile("kube-system/default", NOW))
+    assert tokens.reconcile("x/default", NOW).is_empty
+    caches.put(SECRETS, secret("default-token-abcde", token="dA=="))
+    assert not deletes(tokens.reconcile("x/default", NOW))
 
 
 def test_a_new_secret_may_be_seen_before_its_account(caches: Caches, tokens: TokensController) -> None:

@@ -90,7 +90,7 @@ def test_static_pods_name_an_apparmor_profile_in_an_annotation() -> None:
     refusal = admit(pod, [], NodeOffer("n"))
     assert refusal is not None
     assert refusal.reason == "AppArmor"
-    given = [container_security(pod, one, cri.Image(), "/").apparmor for one in pod.spec.containers]
+    given = [container_security(pod, one, cri.Image(), NodeFacts("n")).apparmor for one in pod.spec.containers]
     assert [one.localhost_ref for one in given] == ["", "strict"]
 
 
@@ -188,6 +188,14 @@ def test_seccomp_profiles_are_those_of_the_kubelets_own_folder() -> None:
     assert made.linux.security_context.seccomp.localhost_ref == "/var/lib/node/seccomp/own"
     with pytest.raises(ConfigError, match="localhostProfile must be set"):
         config(security(seccompProfile={"type": "Localhost"}))
+
+
+def test_seccomp_default_applies_only_to_containers_without_a_profile() -> None:
+    implicit = config(security(), seccomp_default=True).linux.security_context
+    assert implicit.HasField("seccomp")
+    assert implicit.seccomp.profile_type == cri.SecurityProfile.RuntimeDefault
+    for made in (config(security()), config(security(seccompProfile={"type": "Unconfined"}), seccomp_default=True)):
+        assert made.linux.security_context.seccomp.profile_type == cri.SecurityProfile.Unconfined
 
 
 def test_the_runtime_gets_parameters_with_dots() -> None:

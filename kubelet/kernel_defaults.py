@@ -1,0 +1,26 @@
+"""The check behind --protect-kernel-defaults. Upstream: pkg/kubelet/cm/container_manager_linux.go.
+
+Without the flag, upstream's kubelet overwrites these sysctls. This kubelet never changes them.
+"""
+
+from pathlib import Path
+
+from component_base.processes import text_of
+
+EXPECTED = {
+    "vm/overcommit_memory": 1,
+    "vm/panic_on_oom": 0,
+    "kernel/panic": 10,
+    "kernel/panic_on_oops": 1,
+    "kernel/keys/root_maxkeys": 1_000_000,
+    "kernel/keys/root_maxbytes": 25_000_000,
+}
+
+
+def check(sysctls: Path = Path("/proc/sys")) -> None:
+    """Raises ValueError with the command that sets all sysctls that differ."""
+    settings = [
+        f"{name.replace('/', '.')}={value}" for name, value in EXPECTED.items() if text_of(sysctls / name) != str(value)
+    ]
+    if settings:
+        raise ValueError(f"--protect-kernel-defaults: invalid kernel flags; run `sysctl -w {' '.join(settings)}`")

@@ -34,7 +34,7 @@ _WITH_BODY = frozenset(("create", "update", "patch", "delete", "deletecollection
 #: Slow requests are logged, but only one in each pause: when the server is full, all are slow.
 SLOW_SECONDS, LOG_PAUSE_SECONDS = 1.0, 0.1
 BUSY_TEXT = b"Too many requests, please try again later.\n"
-#: Allowed without authentication, even if anonymous requests are turned off.
+#: Allowed without authorization. With anonymous requests turned off they need credentials, as upstream.
 _ALWAYS_OPEN = frozenset(("/healthz", "/livez", "/readyz"))
 
 

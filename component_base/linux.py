@@ -4,7 +4,7 @@ import asyncio
 import contextlib
 import os
 import socket
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 #: IN_CLOSE_WRITE, IN_CREATE, IN_DELETE, IN_MOVED_FROM and IN_MOVED_TO, only for folders.
@@ -12,8 +12,8 @@ _FILES_CHANGE = 0x8 | 0x100 | 0x200 | 0x40 | 0x80 | 0x01000000
 
 
 @contextlib.contextmanager
-def watched(folder: Path, changed: Callable[[], object]) -> Iterator[None]:
-    """Calls back on the event loop when a file in the folder comes, goes or was written. Raises OSError."""
+def watched(directories: Path | Iterable[Path], changed: Callable[[], object]) -> Iterator[None]:
+    """Calls back on the event loop when a file in a directory is created, removed or written. Raises OSError."""
     loop, descriptor = asyncio.get_running_loop(), _call("inotify_init1", os.O_NONBLOCK | os.O_CLOEXEC)
 
     def read() -> None:
@@ -21,7 +21,8 @@ def watched(folder: Path, changed: Callable[[], object]) -> Iterator[None]:
         changed()
 
     try:
-        _call("inotify_add_watch", descriptor, os.fsencode(folder), _FILES_CHANGE)
+        for directory in [directories] if isinstance(directories, Path) else directories:
+            _call("inotify_add_watch", descriptor, os.fsencode(directory), _FILES_CHANGE)
         loop.add_reader(descriptor, read)
         yield
     finally:

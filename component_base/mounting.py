@@ -7,6 +7,7 @@ import struct
 
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4, 8, 32, 4096, 16384
 MNT_DETACH = 2
+_MS_SLAVE, _CLONE_NEWNS = 1 << 19, 0x20000
 #: Numbers of system calls, the same on all processors, and their flags.
 _OPEN_TREE, _MOVE_MOUNT, _MOUNT_SETATTR = 428, 429, 442
 _CLONE, _EMPTY_PATH, _MOVE_EMPTY_PATH, _IDMAP, _HERE = 1, 0x1000, 4, 0x100000, -100
@@ -32,6 +33,22 @@ def unmount(target: str) -> None:
     result = _libc.umount2(target.encode(), MNT_DETACH)
     if ctypes.get_errno() not in (errno.EINVAL, errno.ENOENT):
         check_call(result, f"umount {target}")
+
+
+def unshare_mounts() -> None:
+    """Moves this process to a new mount namespace, whose mounts do not propagate to the host. Raises OSError."""
+    check_call(_libc.unshare(_CLONE_NEWNS), "create a mount namespace")
+    mount("", "/", "", MS_REC | _MS_SLAVE)
+
+
+def switch_root(root: str) -> None:
+    """Makes a mount point the root of this mount namespace, and detaches the old root. Raises OSError."""
+    os.chdir(root)
+    if _libc.pivot_root(b".", b".") == 0:
+        check_call(_libc.umount2(b".", MNT_DETACH), "detach the old root")
+    else:  # a host that runs from its initramfs cannot pivot; see pivot_root(2)
+        os.chroot(".")
+    os.chdir("/")
 
 
 def bind_for_users(source: str, target: str, namespace: str) -> None:

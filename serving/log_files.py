@@ -31,6 +31,9 @@ def add_log_files(app: FastAPI, folder: Path) -> None:
         if found is None:
             return HTMLResponse(_page("")) if not name else refusal(404, NOT_FOUND)
         itself = f"/proc/self/fd/{found}"
+        if not os.access(itself, os.R_OK):
+            os.close(found)
+            return refusal(403, "403 Forbidden")
         if stat.S_ISREG(os.fstat(found).st_mode):
             return _OpenFile(
                 found, path=itself, media_type=_kind(itself), headers={"x-content-type-options": "nosniff"}

@@ -7,9 +7,11 @@ new one.
 
 import fcntl
 import gzip
+import logging
 import os
 import re
 import shutil
+import socket
 import sys
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -18,7 +20,13 @@ from pathlib import Path
 from component_base.clock import Clock
 
 MEGABYTE = 1024 * 1024
+#: Names the unix socket of a supervisor that opens and rotates the log for an unprivileged apiserver.
+BROKER_VARIABLE = "SKIFF_AUDIT_LOG_BROKER"
+#: Timeouts for the broker at startup and while requests wait, and the pause after a failure.
+BROKER_START_SECONDS, BROKER_SECONDS, BROKER_RETRY_SECONDS = 30.0, 1.0, 10.0
 _STAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}")
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,19 +47,19 @@ class RotatedFile:
         self._path = path
         self._keeping = keeping
         self._clock = clock
-        path.parent.mkdir(parents=True, exist_ok=True)
         self._fd, self._inode = self._open()
         #: A file that was just rotated, for `tidy` to compress.
         self.full: Path | None = None
 
     def _open(self) -> tuple[int, int]:
         """Opens the file readable for its owner only: it may contain secrets."""
+        self._path.parent.mkdir(parents=True, exist_ok=True)
         fd = os.open(self._path, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC, 0o600)
         self._is_torn = False
         return fd, os.fstat(fd).st_ino
 
-    def write(self, line: bytes) -> None:
-        """Raises OSError."""
+    def make_room(self, length: int) -> int:
+        """Rotates the file if `length` more bytes do not fit. Returns the descriptor to append to. Raises OSError."""
         limit = self._keeping.max_size * MEGABYTE
         try:
             found = os.stat(self._path)
@@ -60,8 +68,13 @@ class RotatedFile:
         if found is None or found.st_ino != self._inode:  # another process has rotated the file
             self._reopen()
             found = os.fstat(self._fd)
-        if limit and found.st_size and found.st_size + len(line) > limit:
+        if limit and found.st_size and found.st_size + length > limit:
             self._exchange()
+        return self._fd
+
+    def write(self, line: bytes) -> None:
+        """Raises OSError."""
+        self.make_room(len(line))
         if self._is_torn:  # the disk was full in the middle of a line
             line = b"\n" + line
         written = os.write(self._fd, line)
@@ -123,6 +136,42 @@ class RotatedFile:
 
     def close(self) -> None:
         os.close(self._fd)
+
+
+class BrokeredFile(RotatedFile):
+    """A log that the supervisor opens and rotates. While the supervisor is down, the open file keeps growing."""
+
+    def __init__(self, broker: str, path: Path, keeping: Keeping, clock: Clock) -> None:
+        self._broker = broker
+        self._next_length, self._retry_at = 0, float("-inf")
+        self._timeout = BROKER_START_SECONDS
+        super().__init__(path, keeping, clock)
+        self._timeout = BROKER_SECONDS
+
+    def _open(self) -> tuple[int, int]:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(self._timeout)
+            connection.connect(self._broker)
+            connection.sendall(self._next_length.to_bytes(4))
+            _, descriptors, _, _ = socket.recv_fds(connection, 1, 1)
+        if not descriptors:
+            raise OSError(f"the supervisor cannot open {self._path}")
+        self._is_torn = False
+        self._opened_as = os.readlink(f"/proc/self/fd/{descriptors[0]}")
+        return descriptors[0], os.fstat(descriptors[0]).st_ino
+
+    def make_room(self, length: int) -> int:
+        size, limit = os.fstat(self._fd).st_size, self._keeping.max_size * MEGABYTE
+        is_full = limit and size and size + length > limit
+        was_renamed = os.readlink(f"/proc/self/fd/{self._fd}") != self._opened_as
+        if (is_full or was_renamed) and self._clock.monotonic() >= self._retry_at:
+            self._next_length = length
+            try:
+                self._reopen()
+            except OSError as error:
+                self._retry_at = self._clock.monotonic() + BROKER_RETRY_SECONDS
+                log.warning("audit log: cannot rotate %s: %s", self._path, error)
+        return self._fd
 
 
 def _compress(path: Path) -> None:

@@ -1,5 +1,6 @@
 """The flags of auditing, under upstream's names, and the log or webhook they configure."""
 
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -7,7 +8,7 @@ from typing import Any
 
 from apiserver.audit import policy
 from apiserver.audit.backends import Batches, BatchOptions, LogBackend, Truncation, Webhook
-from apiserver.audit.log_file import Keeping, RotatedFile, StandardOutput
+from apiserver.audit.log_file import BROKER_VARIABLE, BrokeredFile, Keeping, RotatedFile, StandardOutput
 from component_base.clock import Clock
 from component_base.flags import Values
 
@@ -53,7 +54,13 @@ def _log(values: Values, clock: Clock) -> LogBackend | Batches:
     path = values["audit-log-path"]
     size, age, backups = (values[f"audit-log-{name}"] for name in ("maxsize", "maxage", "maxbackup"))
     keeping = Keeping(size, age, backups, values["audit-log-compress"])
-    file = StandardOutput() if path == "-" else RotatedFile(Path(path), keeping, clock)
+    file: StandardOutput | RotatedFile
+    if path == "-":
+        file = StandardOutput()
+    elif broker := os.environ.get(BROKER_VARIABLE):
+        file = BrokeredFile(broker, Path(path), keeping, clock)
+    else:
+        file = RotatedFile(Path(path), keeping, clock)
     mode = values["audit-log-mode"]
     truncation, options = _batching(values, "log")
     backend = LogBackend(file, truncation, mode == "blocking-strict")

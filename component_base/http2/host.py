@@ -7,7 +7,6 @@ is INTERNAL without its text. The handler's task is cancelled when the peer canc
 
 import asyncio
 import logging
-import os
 import socket
 import ssl
 import zlib
@@ -17,7 +16,7 @@ from functools import partial
 from typing import Any, Final, cast
 from urllib.parse import quote
 
-from component_base import rpc
+from component_base import rpc, unix_listeners
 from component_base.http2 import headers as hpack
 from component_base.http2.calls import Begin, HostedMethod, ServerCall
 from component_base.http2.certificates import FollowingContext
@@ -491,12 +490,7 @@ class Http2Host:
 def _bind(address: str) -> tuple[socket.socket, int]:
     if address.startswith("unix:"):
         path = address.removeprefix("unix:").removeprefix("//")
-        listener = socket.socket(socket.AF_UNIX)
-        if os.path.exists(path):
-            os.unlink(path)
-        listener.bind(path)
-        os.chmod(path, 0o600)  # who may write to it is trusted; nobody can connect before the socket listens
-        return listener, 1
+        return unix_listeners.bind(path), 1
     host, _, port = address.rpartition(":")
     host = host.strip("[]")
     found = socket.getaddrinfo(host or None, int(port), type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)

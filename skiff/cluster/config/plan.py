@@ -15,6 +15,11 @@ from skiff.cluster.config.settings import ENCRYPTION, OUTSIDE_STORE, ClusterSett
 
 #: The authority for each signer. Serving certificates never get the one that all clients trust.
 SIGNERS = {"kubelet-serving": "kubelet-ca", "kubelet-client": "ca", "kube-apiserver-client": "ca"}
+#: The components that need no root. The order determines their UIDs.
+UNPRIVILEGED = ("etcd", "apiserver", "controller_manager", "scheduler", "cluster_dns")
+#: Upstream's oom_score_adj for node daemons, and for node-critical pods such as kubeadm's control plane
+#: (pkg/kubelet/qos/policy.go).
+DAEMON_OOM_SCORE_ADJ, CRITICAL_OOM_SCORE_ADJ = -999, -997
 CNI_FOLDERS = (Path("/usr/lib/cni"), Path("/opt/cni/bin"))
 
 
@@ -25,6 +30,8 @@ class Probe:
     url: str = ""
     socket: Path | None = None
     ca: Path | None = None
+    #: Certificate and key, for a server that rejects anonymous requests.
+    client: tuple[Path, Path] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,6 +41,9 @@ class Process:
     probe: Probe
     needs: tuple[str, ...] = ()
     stop_seconds: float = 10.0
+    #: Whether it runs as its own user in a sandbox; see `skiff.cluster.sandbox`.
+    unprivileged: bool = False
+    oom_score_adj: int = 0
 
     @property
     def takes_extra_flags(self) -> bool:
@@ -64,7 +74,10 @@ def processes(settings: ClusterSettings, layout: Layout) -> list[Process]:
         # At the end, since the last value of a flag counts. Those of other lists are added to ours.
         given = {flag: value for (service_name, _, flag), value in extra if service_name == process.name}
         argv = [one for one in process.argv if one[2:].partition("=")[0] not in REPLACED & given.keys()]
-        found[place] = replace(process, argv=(*argv, *(f"--{flag}={value}" for flag, value in given.items())))
+        argv += [f"--{flag}={value}" for flag, value in given.items()]
+        unprivileged = process.name in UNPRIVILEGED
+        score = CRITICAL_OOM_SCORE_ADJ if unprivileged else DAEMON_OOM_SCORE_ADJ
+        found[place] = replace(process, argv=tuple(argv), unprivileged=unprivileged, oom_score_adj=score)
     return found
 
 
@@ -150,7 +163,8 @@ def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
         "--most-workers=0",
         "--enable-bootstrap-token-auth=true",
     ]
-    probe = Probe(url=f"https://127.0.0.1:{ports.apiserver}/readyz", ca=pki / "ca.crt")
+    client = pki / "apiserver-kubelet-client.crt", pki / "apiserver-kubelet-client.key"
+    probe = Probe(url=f"https://127.0.0.1:{ports.apiserver}/readyz", ca=pki / "ca.crt", client=client)
     return _ours("apiserver", flags, probe, needs=() if settings.etcd_servers else ("etcd",))
 
 

@@ -59,6 +59,8 @@ class Layout:
         #: Layers of `skiff image build`.
         self.builds, self.builds_run = state / "builds", run / "builds"
         self.http_proxy = run / "http"
+        #: The root filesystems of unprivileged components, and readable copies of code that only its owner may read.
+        self.sandboxes, self.code_cache = run / "sandboxes", state / "code-cache"
         self.status = run / "status.json"
         #: For the next supervisor: the command lines of services that it is not to change, and its own.
         self.held_back, self.next_supervisor = run / "held-back.json", run / "next-supervisor.json"
@@ -80,7 +82,7 @@ class Layout:
     def parts(self) -> tuple[Path, ...]:
         """All files and folders of skiff. The settings are the last, so that an interrupted removal can be repeated."""
         first = self.pki, self.kubeconfigs, self.etcd, self.kubelet, self.containerd_root, self.containerd_config
-        others = self.cni_configuration, self.shim, self.builds, self.unfinished, self.run, self.logs
+        others = self.cni_configuration, self.shim, self.builds, self.code_cache, self.unfinished, self.run, self.logs
         return *first, *others, self.settings
 
     @property

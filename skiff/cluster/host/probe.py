@@ -2,7 +2,6 @@
 
 import asyncio
 import ssl
-from contextlib import AsyncExitStack
 from pathlib import Path
 
 import httpx
@@ -13,12 +12,8 @@ CONNECT_SECONDS = 2.0
 TIMEOUT_SECONDS = 10.0  # a busy small host needs seconds for a handshake
 
 
-class Prober(AsyncExitStack):
-    """Keeps one HTTP client per CA file, since a TLS context costs more than a request."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self._clients: dict[Path | None, httpx.AsyncClient] = {}
+class Prober:
+    """Reads certificates anew for each probe, since they are renewed and rotated while the supervisor runs."""
 
     async def is_ready(self, probe: Probe) -> bool:
         try:
@@ -27,19 +22,26 @@ class Prober(AsyncExitStack):
                     _, writer = await asyncio.open_unix_connection(probe.socket)
                 writer.close()
                 return True
-            if probe.ca not in self._clients:
-                if probe.ca is not None and probe.ca.exists():
-                    context: ssl.SSLContext | bool = ssl.create_default_context(cafile=str(probe.ca))
-                else:
-                    # Health endpoints on loopback have self-signed certificates; no secrets are sent.
-                    context = False
-                # Without the environment's proxies, which know nothing of this host.
-                self._clients[probe.ca] = httpx.AsyncClient(verify=context, timeout=TIMEOUT_SECONDS, trust_env=False)
-                self.push_async_callback(self._clients[probe.ca].aclose)
-            response = await self._clients[probe.ca].get(probe.url)
-            return response.status_code == 200
+            # Anonymously first: a user's own --client-ca-file may not include the cluster's CA.
+            status = await _get(probe, None)
+            if status == 401 and probe.client is not None:
+                status = await _get(probe, probe.client)
+            return status == 200
         except (OSError, httpx.HTTPError, TimeoutError):
             return False
+
+
+async def _get(probe: Probe, certificate: tuple[Path, Path] | None) -> int:
+    if probe.ca is not None and probe.ca.exists():
+        context = ssl.create_default_context(cafile=str(probe.ca))
+    else:  # Health endpoints on loopback have self-signed certificates; no secrets are sent.
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    if certificate is not None:
+        context.load_cert_chain(*certificate)
+    # Without the environment's proxies, which know nothing of this host.
+    async with httpx.AsyncClient(verify=context, timeout=TIMEOUT_SECONDS, trust_env=False) as client:
+        return (await client.get(probe.url)).status_code
 
 
 async def accepts(host: str, port: int, tls: ssl.SSLContext | None = None) -> bool:

@@ -12,24 +12,25 @@ import logging
 import os
 import signal
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
 from pathlib import Path
 from subprocess import DEVNULL
 
 import msgspec
 
-from component_base import logs
+from component_base import logs, privileges
 from component_base.clock import Clock, SystemClock
 from component_base.flags import FlagSet
 from component_base.processes import describe_exit, end_foreign, wait_for_foreign
-from component_base.tasks import spawn
+from component_base.tasks import keep_up, spawn
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
 from skiff.cluster.host import shared_mounts, systemd
 from skiff.cluster.host.probe import Prober
-from skiff.cluster.supervisor import launch, periodic_tasks, status
+from skiff.cluster.sandbox.manager import SandboxManager, is_sandboxed
+from skiff.cluster.supervisor import launch, log_rotation, periodic_tasks, status
 
 BACKOFF_FIRST_SECONDS = 0.25
 BACKOFF_LAST_SECONDS = 30.0
@@ -38,7 +39,6 @@ PROBE_FIRST_SECONDS = 0.05
 PROBE_LAST_SECONDS = 1.0
 PUBLISH_AGAIN_SECONDS = 10.0
 PATIENCE_SECONDS = 10.0  # for a service that the plan no longer has
-LOG_BYTES = 32 * 1024 * 1024  # a larger log is renamed at the next start of its service
 
 log = logging.getLogger(__name__)
 
@@ -48,7 +48,18 @@ def backoff_seconds(failures: int) -> float:
 
 
 class Supervisor:
-    def __init__(self, processes: Sequence[Process], layout: Layout, clock: Clock, prober: Prober) -> None:
+    def __init__(
+        self,
+        processes: Sequence[Process],
+        layout: Layout,
+        clock: Clock,
+        prober: Prober,
+        held_back: Collection[str] = (),
+    ) -> None:
+        """`held_back` names the components that an upgrade has not reached yet."""
+        self._held_back = held_back
+        self._sandboxes = SandboxManager(layout, clock)
+        self._children: dict[str, asyncio.subprocess.Process] = {}
         self._processes = list(processes)
         self._layout = layout
         self._clock = clock
@@ -72,6 +83,14 @@ class Supervisor:
         self._publish()
         for name in self._adoptable.keys() - self._by_name.keys():  # an earlier version had one more service
             await end_foreign(self._adoptable[name].pid, PATIENCE_SECONDS, reap=True)
+        for process in self._processes:
+            if (running := self._adoptable.get(process.name)) and running.uid:
+                self._sandboxes.adopt(replace(process, argv=tuple(running.argv)), running.uid)
+        log_files = [self._layout.log_of(name) for name in (*self._by_name, "supervisor")]
+        background = [
+            spawn(keep_up(self._sandboxes.run, "sandbox updates", self._clock), "sandbox updates"),
+            spawn(log_rotation.run(log_files, self._clock), "log rotation"),
+        ]
         try:
             async with asyncio.TaskGroup() as group:
                 loops = [group.create_task(self._keep(process)) for process in self._processes]
@@ -80,6 +99,9 @@ class Supervisor:
                     loop.cancel()
         finally:
             await self._terminate_all()
+            for task in background:
+                task.cancel()
+            self._sandboxes.close()
             self._publish()
 
     def stop(self) -> None:
@@ -104,6 +126,7 @@ class Supervisor:
             self._unrecorded += 1
             try:
                 pid, ended = await self._start(process)
+                _protect(process, pid)
                 if state.pid != pid:
                     state.pid, state.argv = pid, list(process.argv)
                     self._set(state, "starting")
@@ -133,9 +156,13 @@ class Supervisor:
             log.warning("%s %s; starting it again in %.2f s", process.name, reason, backoff_seconds(failures))
             await self._clock.sleep(backoff_seconds(failures))
 
+    def _can_adopt(self, running: status.ProcessStatus, process: Process) -> bool:
+        lacks_sandbox = is_sandboxed(process) and not running.uid and process.name not in self._held_back
+        return status.is_running(running.pid, list(process.argv)) and not lacks_sandbox
+
     async def _start(self, process: Process) -> tuple[int, asyncio.Future[str]]:
         earlier = self._adoptable.pop(process.name, None)
-        if earlier is not None and status.is_running(earlier.pid, list(process.argv)):
+        if earlier is not None and self._can_adopt(earlier, process):
             log.info("adopted %s, pid %d", process.name, earlier.pid)
             for field in earlier.__struct_fields__:
                 setattr(self._by_name[process.name], field, getattr(earlier, field))
@@ -145,15 +172,15 @@ class Supervisor:
             await end_foreign(earlier.pid, process.stop_seconds, reap=True)
         path = self._layout.log_of(process.name)
         path.parent.mkdir(parents=True, exist_ok=True)  # people delete old logs with their folder
-        with contextlib.suppress(FileNotFoundError):
-            if path.stat().st_size > LOG_BYTES:  # One earlier file is kept; more is left to the host's log rotation.
-                path.replace(path.with_suffix(".log.1"))
+        command, variables, uid = await self._sandboxes.prepare(process)
         # containerd would tell systemd that it is ready, in our name.
-        environment = {name: value for name, value in os.environ.items() if name != systemd.NOTIFY_SOCKET}
+        environment = {name: value for name, value in os.environ.items() if name != systemd.NOTIFY_SOCKET} | variables
         with path.open("ab") as output:
             child = await asyncio.create_subprocess_exec(
-                *process.argv, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment
+                *command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, env=environment, cwd="/"
             )
+        self._children[process.name] = child
+        self._by_name[process.name].uid = uid
 
         async def end() -> str:
             return describe_exit(await child.wait())
@@ -175,8 +202,11 @@ class Supervisor:
         async def end(process: Process) -> None:
             await asyncio.gather(*(ended[one.name].wait() for one in self._processes if process.name in one.needs))
             state = self._by_name[process.name]
+            # A launcher has no command line at the moment when it executes its component.
+            child = self._children.get(process.name)
+            is_running = (child is not None and child.returncode is None) or status.is_running(state.pid, state.argv)
             try:
-                if status.is_running(state.pid, state.argv) and not await end_foreign(state.pid, process.stop_seconds):
+                if is_running and not await end_foreign(state.pid, process.stop_seconds):
                     log.warning("%s did not end within %g s, and was killed", process.name, process.stop_seconds)
                 state.pid = 0
                 self._set(state, "stopped")
@@ -207,11 +237,24 @@ class Supervisor:
         self._publish()
 
 
+def _protect(process: Process, pid: int) -> None:
+    """Turns off core dumps, which would contain keys, and sets the OOM score where the host allows it.
+
+    Pods inherit neither: the runtime sets each container's score, and a container may raise its core limit.
+    """
+    with contextlib.suppress(OSError):  # it has exited, or its launcher has done it
+        privileges.disable_core_dumps(pid, reversibly=process.name == "containerd")
+    if not privileges.set_oom_score_adj(pid, process.oom_score_adj):
+        log.info("this host does not allow oom_score_adj %d for %s", process.oom_score_adj, process.name)
+
+
 def _at_first(process: Process, running: status.ProcessStatus | None) -> status.ProcessStatus:
     """The first status of a service. It names the service from the beginning, so that the next supervisor finds it."""
     if running is None:
         return status.ProcessStatus(name=process.name, argv=list(process.argv))
-    return status.ProcessStatus(name=process.name, argv=running.argv, pid=running.pid, since=running.since)
+    return status.ProcessStatus(
+        name=process.name, argv=running.argv, pid=running.pid, since=running.since, uid=running.uid
+    )
 
 
 def execute_next(layout: Layout) -> None:
@@ -245,26 +288,23 @@ async def supervise(layout: Layout, finish: bool) -> None:
     processes = [replace(one, argv=tuple(held.get(one.name, one.argv))) for one in plan.processes(wanted, layout)]
     if any(process.name == "kubelet" for process in processes):
         await asyncio.to_thread(shared_mounts.share, layout.kubelet)
-    async with Prober() as prober:
-        supervisor = Supervisor(processes, layout, clock, prober)
-        loop = asyncio.get_running_loop()
-        for number in (signal.SIGTERM, signal.SIGINT):
-            loop.add_signal_handler(number, supervisor.stop)
-        chores = [
-            spawn(chore, "chore of the supervisor") for chore in periodic_tasks.all_of(wanted, layout, clock, finish)
-        ]
+    supervisor = Supervisor(processes, layout, clock, Prober(), held.keys())
+    loop = asyncio.get_running_loop()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        loop.add_signal_handler(number, supervisor.stop)
+    chores = [spawn(chore, "chore of the supervisor") for chore in periodic_tasks.all_of(wanted, layout, clock, finish)]
 
-        def succeed() -> None:
-            chores.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
+    def succeed() -> None:
+        chores.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
 
-        loop.add_signal_handler(signal.SIGHUP, succeed)
-        layout.supervisor_pid.write_text(f"{os.getpid()}\n")
-        try:
-            await supervisor.run()
-        finally:
-            for chore in chores:
-                chore.cancel()
-            layout.supervisor_pid.unlink(missing_ok=True)
+    loop.add_signal_handler(signal.SIGHUP, succeed)
+    layout.supervisor_pid.write_text(f"{os.getpid()}\n")
+    try:
+        await supervisor.run()
+    finally:
+        for chore in chores:
+            chore.cancel()
+        layout.supervisor_pid.unlink(missing_ok=True)
 
 
 def main() -> int:
@@ -273,6 +313,8 @@ def main() -> int:
     flags.boolean("finish", False, "run `skiff up` once the services have started, as after a boot")
     values = flags.parse(sys.argv[1:])
     logs.setup("supervisor", 0)
+    privileges.disable_core_dumps(os.getpid(), reversibly=True)
+    privileges.set_oom_score_adj(os.getpid(), plan.DAEMON_OOM_SCORE_ADJ)
     layout = Layout.of(Path(values["state-dir"]))
     # Two supervisors would start each service twice. The kernel frees the lock when this process ends or becomes the
     # next one.

@@ -11,6 +11,7 @@ from collections.abc import Coroutine
 from functools import partial
 
 from component_base.clock import Clock
+from component_base.privileges import set_oom_score_adj
 from component_base.tasks import clock_changed, first_of
 from skiff.cluster.config import schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
@@ -74,6 +75,7 @@ async def _run(layout: Layout, *words: str) -> bool:
     command = (sys.executable, "-m", "skiff", *words, f"--state-dir={layout.state}")
     try:
         child = await asyncio.create_subprocess_exec(*command, stdin=asyncio.subprocess.DEVNULL)
+        set_oom_score_adj(child.pid, 0)  # a backup must not inherit the supervisor's protection
         code = await child.wait()
     except OSError as error:  # too little memory or too many processes
         log.warning("`skiff %s` could not run: %s", " ".join(words), error)

@@ -6,6 +6,8 @@ from typing import Literal
 
 import msgspec
 
+from skiff.cluster.sandbox import LAUNCHER
+
 State = Literal["waiting", "starting", "ready", "backoff", "stopped"]
 
 
@@ -19,6 +21,8 @@ class ProcessStatus(msgspec.Struct, kw_only=True):
     restarts: int = 0
     last_exit: str = ""
     argv: list[str] = []
+    #: The UID in its sandbox; 0 if it has none.
+    uid: int = 0
 
 
 class ClusterStatus(msgspec.Struct, kw_only=True):
@@ -60,9 +64,10 @@ def is_running(pid: int, argv: list[str], any_program: bool = False) -> bool:
 
 
 def command_line(pid: int) -> list[str]:
-    """Empty if there is no such process, or it has ended."""
+    """Returns the arguments of a process, empty if it has exited. A sandbox launcher counts as its component."""
     try:
         text = Path(f"/proc/{pid}/cmdline").read_bytes().rstrip(b"\0")
     except OSError:
         return []
-    return os.fsdecode(text).split("\0") if text else []
+    words = os.fsdecode(text).split("\0") if text else []
+    return words[4:] if words[1:3] == ["-m", LAUNCHER] else words

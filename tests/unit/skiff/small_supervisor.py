@@ -25,11 +25,6 @@ class AlwaysReady:
     async def is_ready(self, _: Probe) -> bool:
         return True
 
-    async def __aenter__(self) -> AlwaysReady:
-        return self
-
-    async def __aexit__(self, *_: object) -> None: ...
-
 
 if __name__ == "__main__":
     replaced: Any = daemon

@@ -19,6 +19,5 @@ async def test_a_service_on_this_host_is_asked_without_the_proxy(monkeypatch: py
     listening = await asyncio.start_server(answer, "127.0.0.1", 0)
     url = f"http://127.0.0.1:{listening.sockets[0].getsockname()[1]}"
     monkeypatch.setenv("HTTP_PROXY", url)  # a proxy is asked for the whole URL
-    async with Prober() as prober:
-        assert await prober.is_ready(Probe(url=f"{url}/readyz"))
+    assert await Prober().is_ready(Probe(url=f"{url}/readyz"))
     listening.close()

@@ -2,24 +2,28 @@
 
 import asyncio
 import os
+import resource
 import signal
 import subprocess
 import sys
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from component_base import privileges
 from component_base.clock import SystemClock
 from component_base.processes import describe_exit
 from component_base.tasks import spawn
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
+from skiff.cluster.config import plan
 from skiff.cluster.config.plan import Probe, Process
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.phases import startup
-from skiff.cluster.supervisor import launch, status
+from skiff.cluster.supervisor import launch, log_rotation, status
 from skiff.cluster.supervisor.daemon import Supervisor, backoff_seconds, execute_next
 from tests.quick_clock import QuickClock
 from tests.waiting import until
@@ -402,3 +406,37 @@ async def test_services_get_their_new_certificates_also_after_an_interrupted_sta
             wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1")
             await startup.bring_up(wanted, layout, QuickClock(), print, wait=False)
     assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]
+
+
+async def test_components_request_their_oom_scores_and_start_where_that_is_denied(
+    layout: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    denied = Mock(return_value=False)
+    monkeypatch.setattr(privileges, "set_oom_score_adj", denied)
+    planned = plan.processes(ClusterSettings(node_name="a", node_ip="10.0.0.1"), layout)
+    running = supervisor(layout, *(replace(one, argv=("sleep", "300")) for one in planned))
+    task = asyncio.ensure_future(running.run())
+    await until(lambda: running.status.all_ready)
+    names = {one.pid: one.name for one in running.status.processes}
+    core_limit = resource.prlimit(state(layout, "kubelet").pid, resource.RLIMIT_CORE)
+    running.stop()
+    await task
+    assert core_limit == (0, 0)
+    assert {names[call.args[0]]: call.args[1] for call in denied.call_args_list} == {
+        **dict.fromkeys(("containerd", "cri_shim", "kubelet", "kube_proxy"), -999),
+        **dict.fromkeys(("etcd", "apiserver", "controller_manager", "scheduler", "cluster_dns"), -997),
+    }
+
+
+async def test_the_log_of_a_running_component_is_rotated(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(log_rotation, "MAX_BYTES", 1000)
+    monkeypatch.setattr(log_rotation, "CHECK_SECONDS", 0.02)
+    log = layout.log_of("noisy")
+    script = f"seq 1000; while [ -s {log} ]; do sleep 0.02; done; echo later; exec sleep 300"
+    running = supervisor(layout, Process("noisy", ("sh", "-c", script), Probe()))
+    task = asyncio.ensure_future(running.run())
+    await until(lambda: log.exists() and log.read_text() == "later\n")
+    running.stop()
+    await task
+    backup = log.with_suffix(".log.1").read_text()
+    assert (len(backup), backup[-9:], state(layout, "noisy").restarts) == (1000, "999\n1000\n", 0)

@@ -1,0 +1,142 @@
+"""Derives from a component's command line which user it runs as and which paths it needs."""
+
+import os
+import pwd
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import yaml
+
+from kubeclient.kubeconfig import APISERVERS
+from skiff.cluster.config.plan import UNPRIVILEGED
+
+#: Above the range of useradd, below systemd's dynamic users, and within the 65,536 IDs that containers usually have.
+FIRST_UID, LAST_UID, UID_STEP = 60901, 61180, 10
+#: What the C library, OpenSSL and Python read in /etc. These are copied, since hosts replace them at any time.
+HOST_FILES = (
+    *("resolv.conf", "hosts", "host.conf", "gai.conf", "nsswitch.conf", "services", "protocols"),
+    *("ld.so.cache", "localtime", "mime.types", "ssl/openssl.cnf", "ssl/cert.pem"),
+)
+FILE_VARIABLES = ("SSL_CERT_FILE", "OPENSSL_CONF")
+#: Flags whose values look like paths, but are no input files.
+_NOT_INPUTS = re.compile(r".*-(dir|prefix|urls|servers)|audit-log-path")
+#: An absolute path in a value such as `/a.crt,/a.key:host` or `jwt,pub-key=/a.pub`.
+_EMBEDDED_PATH = re.compile(r"(?:^|[,=])(/[^,:]+)")
+#: Fields of kubeconfigs and configuration files that name other files.
+_CONFIG_FIELDS = ("path", "kubeconfig", "kubeConfigFile")
+_FILE_FIELDS = (
+    "certificate-authority",
+    "client-certificate",
+    "client-key",
+    "tokenFile",
+    "caFile",
+    "certFile",
+    "keyFile",
+)
+
+
+@dataclass(slots=True)
+class Inputs:
+    """What a component reads. The paths are absolute and need not exist."""
+
+    files: set[Path]
+    #: Directories of manifests; only the files directly in them are read.
+    directories: set[Path]
+    #: Unix sockets of KMS plugins.
+    sockets: set[Path]
+
+
+def uid_of(component: str) -> int:
+    """Returns the component's UID, which is also its GID. Raises OSError if none is free.
+
+    No account is created. UIDs of existing accounts are skipped, since their owners could read the component's keys.
+    """
+    for uid in range(FIRST_UID + UNPRIVILEGED.index(component), LAST_UID, UID_STEP):
+        try:
+            pwd.getpwuid(uid)
+        except KeyError:
+            return uid
+    raise OSError(f"no UID from {FIRST_UID} to {LAST_UID} is free for {component}")
+
+
+def flags_of(argv: Sequence[str]) -> list[tuple[str, str]]:
+    """Returns (name, value) of each `--name=value`, in order."""
+    parts = (word[2:].partition("=") for word in argv if word.startswith("--"))
+    return [(name, value) for name, _, value in parts]
+
+
+def absolute(path: str, base: Path = Path("/")) -> Path:
+    """Normalizes a path without resolving links. Components run in `/`."""
+    return Path("/", os.path.normpath(base / path).lstrip("/"))
+
+
+def writable_directories(argv: Sequence[str]) -> list[Path]:
+    """Returns the datastore's directories, without one that lies in the other, where it could be a planted link."""
+    flags = dict(flags_of(argv))
+    named = {absolute(flags[name]) for name in ("data-dir", "wal-dir") if flags.get(name)}
+    return sorted(path for path in named if named.isdisjoint(path.parents))
+
+
+def unix_sockets(urls: str) -> list[Path]:
+    """Returns the paths of the unix sockets among comma-separated URLs. Abstract sockets have no path."""
+    paths = [url.removeprefix("unix://") for url in urls.split(",") if url.startswith("unix:///")]
+    return [absolute(path) for path in paths if not path.startswith("/@")]
+
+
+def binds_privileged_port(argv: Sequence[str]) -> bool:
+    """Returns whether a flag makes the component listen on a port below 1024."""
+    for name, value in flags_of(argv):
+        if name in ("port", "secure-port", "metrics-bind-address") or name.startswith("listen-"):
+            ports = [address.rpartition(":")[2] for address in value.split(",")]
+            if any(port.isdecimal() and 0 < int(port) < 1024 for port in ports):
+                return True
+    return False
+
+
+def inputs_of(argv: Sequence[str]) -> Inputs:
+    """Returns the files that the flags name, and those that these files refer to."""
+    found = Inputs({Path("/etc", name) for name in HOST_FILES}, set(), set())
+    found.files.update(absolute(os.environ[name]) for name in FILE_VARIABLES if os.environ.get(name))
+    for name, value in flags_of(argv):
+        if _NOT_INPUTS.fullmatch(name) or not value:
+            continue
+        if name.endswith(("config", "config-file")):
+            _add_config(absolute(value), found)
+        elif name.endswith("file") or value.startswith("/"):
+            found.files.add(absolute(value))
+        found.files.update(map(absolute, _EMBEDDED_PATH.findall(value)))
+        if name.endswith("kubeconfig"):
+            found.files.add(absolute(value).parent / APISERVERS)
+    return found
+
+
+def _add_config(file: Path, found: Inputs) -> None:
+    if file in found.files:
+        return
+    found.files.add(file)
+    try:
+        fields = list(_string_fields(list(yaml.safe_load_all(file.read_bytes())))) if file.is_file() else []
+    except (OSError, ValueError, RecursionError, yaml.YAMLError):
+        return  # the component reports what is wrong with its file
+    for field, value in fields:
+        if field in _CONFIG_FIELDS:
+            _add_config(absolute(value, file.parent), found)
+        elif field in _FILE_FIELDS:
+            found.files.add(absolute(value, file.parent))
+        elif field == "staticManifestsDir":
+            found.directories.add(absolute(value))
+        elif field == "endpoint":
+            found.sockets.update(unix_sockets(value))
+
+
+def _string_fields(node: object, name: str = "") -> Iterator[tuple[str, str]]:
+    if isinstance(node, dict):
+        for key, value in node.items():
+            yield from _string_fields(value, key)
+    elif isinstance(node, list):
+        for item in node:
+            yield from _string_fields(item, name)
+    elif isinstance(node, str) and node and "\0" not in node:
+        yield name, node

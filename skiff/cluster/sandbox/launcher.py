@@ -1,0 +1,61 @@
+"""`python -m skiff.cluster.sandbox.launcher SPEC COMMAND…`: enters a sandbox, then executes the command in it.
+
+The process keeps its PID. If any step fails, the command does not run.
+"""
+
+import json
+import os
+import sys
+from pathlib import Path
+from typing import TypedDict
+
+from component_base import privileges, unix_listeners
+from skiff.cluster.sandbox import installation, ownership
+from skiff.cluster.sandbox.rootfs import TEMPORARY, RootFilesystem
+
+
+class Spec(TypedDict):
+    """The content of the JSON file SPEC. All paths are the host's."""
+
+    uid: int
+    root: str
+    code_cache: str
+    #: Paths that the supervisor maintains in the root filesystem; no mount may hide them.
+    mirrored: list[str]
+    readable: list[str]
+    writable: list[str]
+    #: Unix sockets to bind for the component, which cannot write to their directories.
+    listeners: list[str]
+    binds_privileged_port: bool
+
+
+def enter(spec: Spec, package: str) -> None:
+    """Confines this process. Raises OSError."""
+    os.umask(0o022)
+    uid = spec["uid"]
+    writable = [path for top in spec["writable"] for path in ownership.hand_over(Path(top), uid)]
+    readable = [path for path in map(Path, spec["readable"]) if path.is_dir()]
+    mirrored = list(map(Path, spec["mirrored"]))
+    unix_listeners.bind_for_exec(spec["listeners"])
+    filesystem = RootFilesystem(Path(spec["root"]))
+    installation.mount_code(filesystem, package, Path(spec["code_cache"]), [*mirrored, *readable, *writable])
+    filesystem.share(readable, mirrored)
+    for path in writable:
+        filesystem.bind(path, path, read_only=False)
+    privileges.disable_core_dumps(os.getpid())
+    filesystem.enter(uid)
+    os.environ["TMPDIR"] = str(TEMPORARY)
+    privileges.drop(uid, keep_net_bind_service=spec["binds_privileged_port"])
+
+
+def main() -> None:
+    spec, *command = sys.argv[1:]
+    try:
+        enter(json.loads(Path(spec).read_bytes()), package=command[2])
+        os.execv(command[0], command)
+    except OSError as error:
+        sys.exit(f"sandbox: cannot start as an unprivileged user: {error}; see Troubleshooting in docs/hardening.md")
+
+
+if __name__ == "__main__":
+    main()

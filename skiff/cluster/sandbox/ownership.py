@@ -1,0 +1,56 @@
+"""Gives the datastore's directories to its user. A restore, or an earlier version, leaves them owned by root."""
+
+import os
+import re
+import stat
+from collections.abc import Iterator
+from pathlib import Path
+
+from component_base.durability import make_directories
+
+#: The datastore's entries at the top of its directories. A disk of its own has others too, such as lost+found.
+_DATASTORE_ENTRY = re.compile(r"member|lock|wal|snap|watermark|.*\.(wal|snap|tmp|db)")
+
+
+def hand_over(directory: Path, uid: int) -> list[Path]:
+    """Makes `uid` the owner of the directory and of the datastore's files in it. Raises OSError.
+
+    Returns the directories to mount: this one, and those that root has linked into it by an absolute path, such as a
+    WAL on another disk. A link of any other owner may have been planted by the component, and is never followed.
+    """
+    make_directories(directory)
+    os.chown(directory, uid, uid)
+    directory.chmod(0o700)
+    directories = [directory]
+    for parent, name in _entries(directory):
+        entry = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=parent)
+        try:
+            found = os.fstat(entry)
+            if not stat.S_ISLNK(found.st_mode):
+                os.chown(name, uid, uid, dir_fd=parent, follow_symlinks=False)
+            elif found.st_uid == 0:
+                destination = Path(os.readlink("", dir_fd=entry))
+                if destination.is_absolute() and destination.is_dir() and not destination.is_relative_to(directory):
+                    directories += hand_over(destination, uid)
+        finally:
+            os.close(entry)
+    return directories
+
+
+def reject_planted_links(directory: Path) -> None:
+    """Raises OSError if a datastore that runs as root would follow a link that another user has created."""
+    for parent, name in _entries(directory) if directory.is_dir() else ():
+        found = os.lstat(name, dir_fd=parent)
+        if stat.S_ISLNK(found.st_mode) and found.st_uid != 0:
+            raise OSError(f"{directory} contains a symbolic link {name!r} that root has not created; remove it")
+
+
+def _entries(directory: Path) -> Iterator[tuple[int, str]]:
+    """Yields (descriptor of the parent, name) of the datastore's files, without following links."""
+    top = str(directory.resolve())
+    for path, directories, files, parent in os.fwalk(top):
+        if path == top:
+            directories[:] = filter(_DATASTORE_ENTRY.fullmatch, directories)
+            files[:] = filter(_DATASTORE_ENTRY.fullmatch, files)
+        for name in (*directories, *files):
+            yield parent, name

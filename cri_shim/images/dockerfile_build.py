@@ -6,6 +6,7 @@ others from registries.
 
 import asyncio
 import contextlib
+import fcntl
 import json
 import os
 import re
@@ -20,11 +21,15 @@ from urllib.parse import urlsplit
 
 from apimachinery import Obj
 from component_base.durability import synced_cache
+from component_base.shared_trees import disk_usage
 from cri_shim.images.image_refs import DEFAULT_DOMAIN, parse_reference
 from cri_shim.images.image_store import Images
 
-#: On a disk that is fuller than this, earlier builds are forgotten first; the kubelet deletes images from 85 % on.
+#: On a disk that is fuller than this, the build cache is discarded; the kubelet deletes images from 85 % on.
 MOST_USED = 0.8
+#: The build cache is also discarded when it exceeds either of these: bytes, and a fraction of its filesystem.
+MAX_CACHE_BYTES = 10 * 2**30
+MAX_CACHE_FRACTION = 0.1
 _IMAGE = re.compile(r"^\s*FROM\s+(?:--\S+\s+)*(\S+)|(?:--|,)from=([^\s,]+)", re.IGNORECASE | re.MULTILINE)
 _ARGUMENT = re.compile(r"""^\s*ARG\s+(\w+)=["']?([^\s"']*)""", re.IGNORECASE | re.MULTILINE)
 _HERE_DOCUMENT = re.compile(r"^\s*(?:RUN|COPY|ADD)\b.*<<", re.IGNORECASE | re.MULTILINE)
@@ -78,12 +83,38 @@ class Builder:
         if shutil.which("buildah") is None:
             raise BuildError("this needs buildah: install the package of that name, as with `apt install buildah`")
         self._caches.mkdir(parents=True, exist_ok=True)
-        disk = shutil.disk_usage(self.folder)
-        if disk.used > MOST_USED * disk.total:
+        self._enforce_cache_limit()
+        try:
+            with (self.folder / "prune.lock").open("w") as lock:
+                fcntl.flock(lock, fcntl.LOCK_SH)
+                # buildah does not sync its layers: after a power loss, it would build on empty files.
+                with synced_cache(self.folder, self._discard_cache):
+                    self._run_build(name, bases, flags, made)
+        finally:
+            self._enforce_cache_limit()
+
+    def prune(self) -> int:
+        """Discards the build cache and returns the bytes freed. Built images stay, since containerd holds them.
+
+        Raises BuildError while a build is running, or if buildah fails.
+        """
+        if not self._caches.exists():
+            return 0
+        with (self.folder / "prune.lock").open("w") as lock:
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                raise BuildError("a build is using the cache; try again when it has finished") from None
+            before, _ = disk_usage(self.folder)
             self._discard_cache()
-        # buildah does not sync its layers: after a power loss, it would build on empty files.
-        with synced_cache(self.folder, self._discard_cache):
-            self._run_build(name, bases, flags, made)
+            return max(0, before - disk_usage(self.folder)[0])
+
+    def _enforce_cache_limit(self) -> None:
+        disk = shutil.disk_usage(self.folder)
+        limit = min(MAX_CACHE_BYTES, MAX_CACHE_FRACTION * disk.total)
+        if disk.used > MOST_USED * disk.total or disk_usage(self.folder)[0] > limit:
+            with contextlib.suppress(BuildError):  # the last of several concurrent builds does it
+                self.prune()
 
     def _discard_cache(self) -> None:
         self._buildah("rm", "--all")  # what builds have left that were killed

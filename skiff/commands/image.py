@@ -57,7 +57,7 @@ def on_images(work: Callable[..., Coroutine[Any, Any, None]]) -> Callable[..., N
     return command
 
 
-@click.group(short_help="images: build, load, pull, rm, list")
+@click.group(short_help="images: build, load, pull, rm, list, prune")
 def image() -> None:
     """Images of this node. Pods use loaded ones, unless imagePullPolicy is Always and a registry has the same name."""
 
@@ -145,6 +145,18 @@ async def remove(opened: Opened, names: tuple[str, ...]) -> None:
         missing = [name for name in names if not await images.remove(name)]
     if missing:
         stop(f"not on this node: {', '.join(missing)}; `skiff image list` shows what is")
+
+
+@image.command("prune", short_help="discard the build cache")
+@STATE_DIR
+def prune(state_dir: Path) -> None:
+    """Discard the layers that `skiff image build` has cached. Images are kept, and the cluster need not run."""
+    layout = Layout.of(state_dir)
+    try:
+        freed = Builder(layout.builds, layout.builds_run, layout.containerd_root, {}).prune()
+    except (BuildError, OSError) as error:
+        stop(f"cannot discard the build cache: {error}")
+    click.echo(f"Freed {freed / 1e6:.1f} MB of build cache.")
 
 
 @image.command("list", short_help="images of this node")

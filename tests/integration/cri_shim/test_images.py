@@ -384,6 +384,25 @@ async def test_on_a_full_disk_nothing_stays_of_builds_that_were_killed(
     assert not left.stdout
 
 
+@pytest.mark.skipif(shutil.which("buildah") is None, reason="this host has no buildah")
+async def test_the_build_cache_is_bounded_and_can_be_pruned(
+    shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(dockerfile_build, "MOST_USED", 1.0)
+    (context := tmp_path / "context").mkdir()
+    (context / "data").write_bytes(b"x" * 3_000_000)
+    (context / "Dockerfile").write_text("FROM scratch\nCOPY data /")
+    builder = Builder(tmp_path / "builds", tmp_path / "run", shim.folder / "root", {})
+    async with open_images(f"unix://{shim.containerd_socket}") as images:
+        await builder.build(images, "cached:1", context / "Dockerfile", str(context), [], [])
+        assert await asyncio.to_thread(builder.prune) > 2_000_000
+        monkeypatch.setattr(dockerfile_build, "MAX_CACHE_BYTES", 1_000_000)
+        await builder.build(images, "cached:2", context / "Dockerfile", str(context), [], [])
+        assert await asyncio.to_thread(builder.prune) < 1_000_000
+        assert await images.descriptor("cached:1") is not None
+    unmount_below(tmp_path)
+
+
 async def test_what_a_new_image_shares_with_one_that_is_being_removed_stays(
     shim: Node, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -9,7 +9,7 @@ from component_base.flags import FlagSet, Values
 from serving import upstreams_flags
 
 _SWITCHES = """\
-aggregator-reject-forwarding-redirect emulation-forward-compatible enable-aggregator-routing enable-garbage-collector
+emulation-forward-compatible enable-aggregator-routing enable-garbage-collector
 enable-logs-handler runtime-config-emulation-forward-compatible send-retry-after-while-not-ready-once
 shutdown-send-retry-after watch-cache"""
 _TEXTS = """\

@@ -47,6 +47,7 @@ def declare() -> FlagSet:
     flags.string("service-node-port-range", "30000-32767", "ports of Services of type NodePort and LoadBalancer")
     flags.string("proxy-client-cert-file", "", "PEM certificate that proves to extension servers who proxies")
     flags.string("proxy-client-key-file", "", "PEM key of --proxy-client-cert-file")
+    flags.boolean("aggregator-reject-forwarding-redirect", True, "reject redirects from aggregated API servers")
     flags.boolean("allow-privileged", True, "pods may ask for privileged containers; only Pod Security forbids them")
     kinds = ("lease", "master-count", "none")
     flags.choice("endpoint-reconciler-type", "lease", kinds, "how the kubernetes Service's endpoints are kept")

@@ -11,6 +11,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import cast
 
+import dns.exception
 import dns.message
 
 from component_base.clock import Clock
@@ -114,8 +115,19 @@ class Forwarder:
             return await reader.readexactly(int.from_bytes(await reader.readexactly(2), "big"))
 
 
+def _is_response(query: bytes, data: bytes) -> bool:
+    """Returns whether `data` is a response with the ID and the question of `query`."""
+    if data[:2] != query[:2]:
+        return False
+    try:
+        sent, received = (dns.message.from_wire(one, question_only=True) for one in (query, data))
+    except (dns.exception.DNSException, ValueError):
+        return False
+    return sent.is_response(received)
+
+
 class _Exchange(asyncio.DatagramProtocol):
-    """One query to one resolver; answers with another id are ignored."""
+    """One query to one resolver; datagrams that are no response to it are ignored (RFC 5452, 9.1)."""
 
     def __init__(self, query: bytes, answer: asyncio.Future[bytes]) -> None:
         self._query = query
@@ -125,7 +137,7 @@ class _Exchange(asyncio.DatagramProtocol):
         cast(asyncio.DatagramTransport, transport).sendto(self._query)  # uvloop's transports are not subclasses of it
 
     def datagram_received(self, data: bytes, addr: object) -> None:
-        if data[:2] == self._query[:2] and not self._answer.done():
+        if not self._answer.done() and _is_response(self._query, data):
             self._answer.set_result(data)
 
     def error_received(self, exc: Exception) -> None:

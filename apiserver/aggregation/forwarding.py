@@ -26,9 +26,10 @@ _OPTIONS = [(b"x-content-type-options", b"nosniff")]
 
 
 class Forwarder:
-    def __init__(self, transport: BackendTransport, believed: HeaderNames) -> None:
+    def __init__(self, transport: BackendTransport, believed: HeaderNames, reject_redirects: bool = True) -> None:
         """`believed` headers tell other servers who the user is; those of the client itself are dropped."""
         self._transport = transport
+        self._reject_redirects = reject_redirects
         self._names = frozenset(name.encode() for name in (*believed.username, *believed.uid, *believed.group))
         self._prefixes = tuple(prefix.encode() for prefix in believed.extra_prefix)
 
@@ -68,6 +69,12 @@ class Forwarder:
             response = await client.send(request, stream=True)
         except (httpx.TransportError, OSError) as error:
             raise Unreachable(describe(error, target.authority, backend.server_name)) from error
+        if self._reject_redirects and 300 <= response.status_code < 400 and "location" in response.headers:
+            # Clients would follow it with their credentials, to a host that the backend chooses.
+            await response.aclose()
+            message = b"the backend attempted to redirect this request, which is not permitted\n"
+            await exchange.answer(502, message, TEXT, _OPTIONS)
+            return
         exchange.started, exchange.status = True, response.status_code
 
         async def send(message: MutableMapping[str, Any]) -> None:

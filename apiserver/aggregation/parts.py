@@ -26,7 +26,8 @@ class Aggregation:
         self._backends = Backends(objects)
         certificate, key = values["proxy-client-cert-file"], values["proxy-client-key-file"]
         self._transport = BackendTransport(services, certificate, key)
-        self._forward = Forwarder(self._transport, header_names(values))
+        reject_redirects = values["aggregator-reject-forwarding-redirect"]
+        self._forward = Forwarder(self._transport, header_names(values), reject_redirects)
         self._availability = Availability(objects, self._backends, self._transport, clock)
         self._registration = Registration(objects, catalog, clock)
         self.registered = self._registration.complete

@@ -293,6 +293,8 @@ def _peer_client_tls(values: Values) -> ClientTls | None:
 
 def _retention(values: Values) -> float:
     text = values["auto-compaction-retention"]
+    if text.startswith("-"):
+        raise FlagError("--auto-compaction-retention must not be negative")
     try:
         if text.isdecimal():
             return float(int(text) * (3600 if values["auto-compaction-mode"] == "periodic" else 1))

@@ -130,13 +130,16 @@ class DiskUse:
     layers: Mapping[str, int] = field(default_factory=dict)
     file_inodes: int = 0
     layer_inodes: int = 0
+    #: /etc/hosts and termination logs: files of the kubelet that containers can write to.
+    mounted_files: int = 0
 
     @property
     def containers(self) -> dict[str, int]:
         return {name: self.logs.get(name, 0) + self.layers.get(name, 0) for name in {**self.logs, **self.layers}}
 
     def bytes(self, files: bool = True, layers: bool = True) -> int:
-        return files * sum((*self.volumes.values(), *self.logs.values())) + layers * sum(self.layers.values())
+        on_node = sum(self.volumes.values()) + sum(self.logs.values()) + self.mounted_files
+        return files * on_node + layers * sum(self.layers.values())
 
     def inodes(self, files: bool = True, layers: bool = True) -> int:
         return files * self.file_inodes + layers * self.layer_inodes
@@ -194,4 +197,12 @@ def measure(pod: Pod, pod_folder: Path, pod_logs: Path, layers: Iterable[tuple[s
         written,
         sum(count for _, count in (*volumes.values(), *files.values())),
         layer_inodes,
+        sum(map(_allocated_bytes, (pod_folder / "etc-hosts", *pod_folder.glob("containers/*/*")))),
     )
+
+
+def _allocated_bytes(file: Path) -> int:
+    try:
+        return file.lstat().st_blocks * 512
+    except OSError:
+        return 0

@@ -61,10 +61,13 @@ def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int
 
 def _current(target: Path) -> Path | None:
     try:
-        folder = target / os.readlink(target / DATA)
+        name = os.readlink(target / DATA)
     except OSError:
         return None
-    return folder if folder.is_dir() else None
+    # The result is deleted after an update, so it must be one of our own timestamped directories.
+    directory = target / name
+    is_ours = name.startswith("..") and name != ".." and "/" not in name
+    return directory if is_ours and not directory.is_symlink() and directory.is_dir() else None
 
 
 def _same(folder: Path, payload: Mapping[str, File]) -> bool:

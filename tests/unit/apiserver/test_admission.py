@@ -215,6 +215,14 @@ class TestServiceAccount:
         await admit(chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "ok"}}])))
         error = await refused(chain, request("pods", pod(volumes=[{"name": "v", "secret": {"secretName": "no"}}])))
         assert "does not reference the secrets no" in error.message
+        containers = [{"name": "e", "envFrom": [{"secretRef": {"name": "no"}}]}]
+        debugged = pod(serviceAccountName="default", ephemeralContainers=containers)
+        for denied in (
+            request("pods", pod(containers=containers)),
+            request("pods", pod(initContainers=containers)),
+            request("pods", debugged, old=pod(), operation=Operation.UPDATE, subresource="ephemeralcontainers"),
+        ):
+            assert "does not reference the secrets no" in (await refused(chain, denied)).message
 
     async def test_mirror_pods_reach_nothing(self, chain: Chain) -> None:
         mirror = {"annotations": {"kubernetes.io/config.mirror": "x"}}
@@ -320,6 +328,12 @@ class TestNodeRestriction:
         asked = request("nodes", new, old=old, operation=Operation.UPDATE, namespace="")
         assert await self.why(chain, asked) == 'node "n1" is not allowed to modify taints'
 
+    async def test_cannot_change_its_owner_references(self, chain: Chain) -> None:
+        new = self.node()
+        new["metadata"]["ownerReferences"] = [{"apiVersion": "v1", "kind": "Namespace", "name": "web", "uid": "u"}]
+        update = request("nodes", new, old=self.node(), operation=Operation.UPDATE, namespace="")
+        assert await self.why(chain, update) == 'node "n1" is not allowed to modify ownerReferences'
+
     async def test_changes_status_of_its_own_pods_only(self, chain: Chain) -> None:
         mine = pod(nodeName="n1")
         await admit(chain, request("pods", mine, old=mine, operation=Operation.UPDATE, subresource="status", user=NODE))
@@ -341,6 +355,8 @@ class TestNodeRestriction:
         settings = [{"name": "v", "configMap": {"name": "s"}}]
         asked = request("pods", pod(metadata=metadata, nodeName="n1", volumes=settings))
         assert await self.why(chain, asked) == 'node "n1" can not create pods that reference configmaps'
+        asked = request("pods", pod(metadata=metadata, nodeName="n1", resourceClaims=[{"name": "gpu"}]))
+        assert await self.why(chain, asked) == 'node "n1" can not create pods that reference resourceclaims'
 
     async def test_asks_tokens_for_its_pods_only(self, objects: MemoryObjects, chain: Chain) -> None:
         volume = {"name": "t", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "audience": "vault"}}]}}

@@ -341,3 +341,21 @@ async def test_a_client_cannot_say_who_it_is_in_headers_of_the_front_proxy() -> 
     assert headers["x-kept"] == "1"
     assert headers.get_list("x-remote-user") == ["alice"]
     assert not [name for name in claims if name.lower() in headers and name != "X-Remote-User"]
+
+
+@pytest.mark.parametrize(("reject_redirects", "status"), [(True, 502), (False, 302)])
+async def test_a_redirect_of_an_aggregated_server_is_rejected(reject_redirects: bool, status: int) -> None:
+    class Redirects(Recorded):
+        async def client(self, backend: Any) -> httpx.AsyncClient:
+            response = httpx.Response(302, headers={"location": "https://example.com/"}, stream=httpx.ByteStream(b""))
+            return httpx.AsyncClient(transport=httpx.MockTransport(lambda _: response))
+
+    incoming: asyncio.Queue[MutableMapping[str, Any]] = asyncio.Queue()
+    sent: asyncio.Queue[MutableMapping[str, Any]] = asyncio.Queue()
+    exchange = Exchange({"method": "GET", "path": "/apis/g.example/v1/x", "headers": []}, incoming.get, sent.put)
+    exchange.user = User("alice", ())
+    forwarder = Forwarder(Redirects(), HeaderNames((), (), (), ()), reject_redirects)
+    await forwarder(replace(BACKEND, available=True), exchange)
+    head = sent.get_nowait()
+    assert head["status"] == status
+    assert (b"location" in dict(head["headers"])) != reject_redirects

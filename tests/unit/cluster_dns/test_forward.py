@@ -7,13 +7,23 @@ import contextlib
 from collections.abc import AsyncIterator
 from typing import cast
 
+import dns.message
 import pytest
 
 from cluster_dns.forward import REST_SECONDS, Forwarder, NoAnswer
 from component_base.rng import system_rng
 from tests.manual_clock import ManualClock
 
-QUERY = b"\x12\x34question"
+
+def query_for(name: str, record_type: str = "A") -> bytes:
+    return dns.message.make_query(name, record_type, id=0x1234).to_wire()
+
+
+def response_to(query: bytes) -> bytes:
+    return dns.message.make_response(dns.message.from_wire(query)).to_wire()
+
+
+QUERY = query_for("example.com")
 
 
 class Resolver(asyncio.DatagramProtocol):
@@ -22,6 +32,8 @@ class Resolver(asyncio.DatagramProtocol):
     def __init__(self) -> None:
         self.asked = 0
         self.speaks = True
+        #: Datagrams to send, with the ID of the query, before the response.
+        self.strays: list[bytes] = []
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self.transport = cast(asyncio.DatagramTransport, transport)
@@ -33,7 +45,9 @@ class Resolver(asyncio.DatagramProtocol):
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
         self.asked += 1
         if self.speaks and b"dead" not in data:
-            self.transport.sendto(data[:2] + b"answer", addr)
+            for stray in self.strays:
+                self.transport.sendto(data[:2] + stray[2:], addr)
+            self.transport.sendto(response_to(data), addr)
 
 
 @pytest.fixture
@@ -47,7 +61,7 @@ async def resolver() -> AsyncIterator[Resolver]:
 async def test_the_answer_carries_the_id_of_the_question(resolver: Resolver, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 5)
     forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
-    assert await forwarder.ask(QUERY, over_tcp=False) == b"\x12\x34answer"
+    assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
 
 
 async def test_a_silent_resolver_rests_and_is_asked_again_later(
@@ -66,7 +80,7 @@ async def test_a_silent_resolver_rests_and_is_asked_again_later(
         clock.advance(REST_SECONDS + 1)
         await asyncio.sleep(0)
         with contextlib.suppress(NoAnswer):
-            assert await forwarder.ask(QUERY, over_tcp=False) == b"\x12\x34answer"
+            assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
             return
     raise AssertionError("the resolver was not asked again")
 
@@ -76,9 +90,16 @@ async def test_a_name_whose_servers_are_silent_keeps_no_other_from_an_answer(
 ) -> None:
     monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 1)
     forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
-    questions = [forwarder.ask(QUERY + kind, over_tcp=False) for kind in (b"dead A", b"dead AAAA")]
+    questions = [forwarder.ask(query_for("dead.example", kind), over_tcp=False) for kind in ("A", "AAAA")]
     assert [type(one) for one in await asyncio.gather(*questions, return_exceptions=True)] == [NoAnswer] * 2
-    assert await forwarder.ask(QUERY, over_tcp=False) == b"\x12\x34answer"
+    assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
+
+
+async def test_only_a_response_to_the_question_is_accepted(resolver: Resolver, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("cluster_dns.forward.TIMEOUT_SECONDS", 5)
+    resolver.strays = [response_to(query_for("other.example")), QUERY]
+    forwarder = Forwarder(lambda: ["127.0.0.1"], system_rng(), ManualClock(), resolver.port)
+    assert await forwarder.ask(QUERY, over_tcp=False) == response_to(QUERY)
 
 
 async def test_without_resolvers_there_is_no_answer() -> None:

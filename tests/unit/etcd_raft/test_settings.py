@@ -86,6 +86,7 @@ def test_an_authority_means_that_certificates_are_demanded(tmp_path: Path) -> No
         (["--initial-cluster=default=http://localhost:2380,b=http://localhost:2380"], "stands there twice"),
         (["--listen-client-urls=https://localhost:1"], "--cert-file and --key-file are needed"),
         (["--election-timeout=200"], "less than 5 times"),
+        (["--auto-compaction-retention=-1h"], "must not be negative"),
         (["--auto-compaction-retention=soon"], "not a duration"),
         (["--cert-file=/nowhere", "--key-file=/nowhere", "--listen-client-urls=https://localhost:1"], "no file"),
         (["--initial-cluster-state=old"], "not one of"),

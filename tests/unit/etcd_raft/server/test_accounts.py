@@ -18,6 +18,8 @@ from etcd_raft.front.server.auth import AuthService
 from etcd_raft.front.server.cluster import ClusterService
 from etcd_raft.front.server.kv import KvService
 from etcd_raft.front.server.lease import LeaseService
+from etcd_raft.front.server.maintenance import MaintenanceService
+from etcd_raft.front.server.watch import WatchService
 from etcd_raft.ports import EtcdError
 from etcd_raft.store import requests
 from etcd_raft.store.auth.accounts import READ, WRITE, Caller
@@ -42,6 +44,8 @@ class Member:
         self.kv = KvService(access)
         self.leases = LeaseService(access, LeaseClock(self.store.leases, self.clock), seeded(1))
         self.cluster = ClusterService(access)
+        self.watches = WatchService(access, self.clock)
+        self.maintenance = MaintenanceService(access)
 
     async def user(self, name: str, *roles: str, by: Context | None = None) -> None:
         by = by or Context()
@@ -108,6 +112,42 @@ async def test_users_do_what_their_roles_permit(member: Member) -> None:
         assert (caught.value.code, caught.value.message) == (Code.PERMISSION_DENIED, "etcdserver: permission denied")
     with pytest.raises(RpcError, match="etcdserver: user name is empty"):
         await member.put(b"/a/1", Context())
+
+
+async def test_every_operation_of_a_transaction_is_authorized_at_any_depth(member: Member) -> None:
+    await member.role("write-only", (rpc_pb2.Permission.WRITE, b"/w", b""))
+    await member.user("bob", "write-only")
+    await member.enable()
+    bob = await member.log_in("bob")
+    for put in (rpc_pb2.PutRequest(key=b"/z"), rpc_pb2.PutRequest(key=b"/w", prev_kv=True)):
+        txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_put=put)])
+        for _ in range(3):
+            with pytest.raises(RpcError, match="permission denied"):
+                await member.kv.txn(txn, bob)
+            txn = rpc_pb2.TxnRequest(success=[rpc_pb2.RequestOp(request_txn=txn)])
+
+
+@pytest.mark.parametrize("range_end", [b"/c", b"\0"])
+async def test_a_watch_needs_permission_for_its_whole_range(member: Member, range_end: bytes) -> None:
+    async def incoming() -> AsyncIterator[rpc_pb2.WatchRequest]:
+        yield rpc_pb2.WatchRequest(create_request=rpc_pb2.WatchCreateRequest(key=b"/b", range_end=range_end))
+
+    await member.enable()
+    responses: Any = member.watches.watch(incoming(), await member.log_in("ann"))
+    first = await anext(responses)
+    await responses.aclose()
+    assert b"permission denied" in (first if isinstance(first, bytes) else first.SerializeToString())
+
+
+async def test_alarms_leases_and_compaction_need_authentication(member: Member) -> None:
+    await member.enable()
+    for call in (
+        member.maintenance.alarm(rpc_pb2.AlarmRequest(), Context()),
+        member.leases.lease_grant(rpc_pb2.LeaseGrantRequest(TTL=60), Context()),
+        member.kv.compact(rpc_pb2.CompactionRequest(revision=1), Context()),
+    ):
+        with pytest.raises(RpcError, match="user name is empty"):
+            await call
 
 
 async def test_history_is_compacted_by_administrators_and_by_the_clock(member: Member) -> None:

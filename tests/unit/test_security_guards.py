@@ -1,0 +1,96 @@
+"""Small guards that the table of upstream's security advisories in the documentation relies on."""
+
+import tarfile
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from apimachinery import fields
+from cri_shim.containers import processes, rootfs
+from cri_shim.containers.users import resolve_user
+from kinds.parts.addresses import endpoint_address
+from kubelet.containers.facts import ConfigError
+from kubelet.containers.security import MASKED_PATHS
+from kubelet.node.network import set_switches
+from kubelet.node.pressure import measure
+from kubelet.sync.launch import check_non_root
+from kubelet.volumes.atomic import File, write_atomically
+from skiff.ctl.commands.cp import unpack
+from skiff_pb.cri import runtime_pb2 as cri
+from tests.unit.kubelet.pods import make_pod
+
+
+@pytest.mark.parametrize("file", ["etc-hosts", "containers/a/0"])
+def test_hosts_file_and_termination_log_count_as_ephemeral_storage(tmp_path: Path, file: str) -> None:
+    (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / file).write_bytes(b"x" * 100_000)
+    assert measure(make_pod(), tmp_path, tmp_path / "logs", ()).bytes() >= 100_000
+
+
+@pytest.mark.parametrize("link_type", [tarfile.SYMTYPE, tarfile.LNKTYPE])
+def test_cp_creates_no_links(tmp_path: Path, link_type: bytes) -> None:
+    link = tarfile.TarInfo("data/link")
+    link.type = link_type
+    link.linkname = "file"
+    with tempfile.SpooledTemporaryFile() as packed:
+        with tarfile.open(fileobj=packed, mode="w") as archive:
+            archive.addfile(tarfile.TarInfo("data/file"))
+            archive.addfile(link)
+        packed.seek(0)
+        unpack(packed, "data", tmp_path)
+    assert [path.name for path in tmp_path.iterdir()] == ["file"]
+
+
+def test_updating_a_volume_deletes_nothing_through_a_link(tmp_path: Path) -> None:
+    (other := tmp_path / "other").mkdir()
+    (other / "file").touch()
+    volume = tmp_path / "volume"
+    write_atomically(volume, {"a": File(b"1")})
+    (volume / "..data").unlink()
+    (volume / "..data").symlink_to(other)
+    write_atomically(volume, {"a": File(b"2")})
+    assert (other / "file").exists()
+    assert (volume / "a").read_bytes() == b"2"
+
+
+@pytest.mark.parametrize("image", [cri.Image(), cri.Image(username="app")])
+def test_run_as_non_root_needs_a_verifiable_user(image: cri.Image) -> None:
+    pod = make_pod(securityContext={"runAsNonRoot": True})
+    with pytest.raises(ConfigError, match="runAsNonRoot"):
+        check_non_root(pod, pod.spec.containers[0], image)
+
+
+@pytest.mark.parametrize("address", ["127.0.0.1", "169.254.0.1", "::1", "fe80::1"])
+def test_endpoints_cannot_be_loopback_or_link_local(address: str) -> None:
+    assert list(endpoint_address(address, fields.Path("ip")))
+
+
+def test_router_advertisements_stay_off_where_the_cni_plugin_disabled_them(tmp_path: Path) -> None:
+    (bridge := tmp_path / "net/ipv6/conf/cbr0").mkdir(parents=True)
+    (bridge / "accept_ra").write_text("0")
+    set_switches(["fd00::/64"], tmp_path)
+    assert (bridge / "accept_ra").read_text() == "0"
+
+
+async def test_exec_sync_output_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(processes, "MAX_COLLECTED", 10)
+    output = processes.Collected()
+    for _ in range(3):
+        await output.write(b"1234567")
+    assert output.data == b"1234567123"
+
+
+def test_account_files_of_an_image_are_read_up_to_a_limit(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(rootfs, "MAX_FILE", 10)
+    (tmp_path / "group").write_text("x" * 20)
+    assert rootfs.read_file([str(tmp_path)], "/group") == "x" * 10
+
+
+def test_the_primary_group_is_also_a_supplementary_group() -> None:
+    user = resolve_user(cri.LinuxContainerSecurityContext(), "1000:2000", None, None)
+    assert user == type(user)(1000, 2000, (2000,))
+
+
+def test_power_readings_are_masked() -> None:
+    assert "/sys/devices/virtual/powercap" in MASKED_PATHS

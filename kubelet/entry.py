@@ -1,4 +1,9 @@
-"""The names that a kubelet uses on its host, by which `skiff` finds and removes what is left after a stop."""
+"""What `skiff` needs to stop a node: the names that a kubelet uses on its host, and its way of stopping pods."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+from component_base.clock import Clock
 
 NETWORK = "skiff"
 
@@ -6,3 +11,12 @@ BRIDGE = "cbr0"
 
 #: The comment of our firewall rules; `skiff down --purge` searches for it.
 COMMENT = "skiff: traffic of pods"
+
+
+async def stop_all_pods(
+    endpoint: str, kubeconfig: Path, node: str, max_grace: int | None, clock: Clock, say: Callable[[str], None]
+) -> bool:
+    """See `stop_all.run`."""
+    from kubelet import stop_all  # late: most commands need only the names above
+
+    return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, say)

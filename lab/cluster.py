@@ -105,7 +105,7 @@ class Lab:
         """Ends all that runs on the hosts, and deletes their folders."""
         with_pods = [*self.workers, *(self.masters if self.made.masters == 1 else ())]
         with ThreadPoolExecutor() as pool:  # Containers leave mounts and control groups.
-            list(pool.map(lambda host: host.skiff("delete", "--yes", check=False), with_pods))
+            list(pool.map(lambda host: host.skiff("delete", "--yes", "--grace-period=0", check=False), with_pods))
         for host in self.hosts:
             host.lose_power()
         self.cut_cables()

@@ -20,7 +20,7 @@ from pathlib import Path
 from component_base.processes import birth, children
 from kube_proxy.entry import http_proxy_pid
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.phases.teardown import shims_of
+from skiff.cluster.phases.containers import shims_of
 from skiff.cluster.supervisor import launch, status
 
 SKIFF = Path(sys.executable).with_name("skiff")
@@ -72,7 +72,8 @@ class Host:
 
     def command(self, *words: str | Path) -> list[str]:
         """Becomes the program that `words` name, as the same process."""
-        own = ["env", f"SKIFF_STATE_DIR={self.folder}", "nsenter", f"--net=/run/netns/{self.namespace}"]
+        records = f"SKIFF_HOST_RECORD_DIR={self.folder.parent / 'host-records'}"
+        own = ["env", f"SKIFF_STATE_DIR={self.folder}", records, "nsenter", f"--net=/run/netns/{self.namespace}"]
         return [*own, "unshare", "--uts", "sh", "-c", NAMED, self.name, *map(str, words)]
 
     def run(self, *words: str | Path) -> str:

@@ -8,13 +8,15 @@ import hashlib
 import json
 from collections.abc import Mapping, Sequence
 
+import msgspec
+
 from kubelet.containers.dns import Resolver
 from kubelet.containers.env import expand
 from kubelet.containers.facts import NodeFacts
 from kubelet.containers.resources import container_resources, resources_text, shared_limits
 from kubelet.containers.security import container_security, sandbox_security
 from kubelet.containers.sysctls import normalized
-from kubelet.pod import Container, Pod
+from kubelet.pod import Container, Metadata, Pod, Spec
 from skiff_pb.cri import runtime_pb2 as cri
 
 POD_NAME = "io.kubernetes.pod.name"
@@ -32,6 +34,8 @@ MESSAGE_PATH = "io.kubernetes.container.terminationMessagePath"
 MESSAGE_POLICY = "io.kubernetes.container.terminationMessagePolicy"
 MESSAGE_HOST_PATH = "skiff.container.terminationMessageHostPath"
 POD_GRACE = "io.kubernetes.pod.terminationGracePeriod"
+#: The parts of the pod's spec that stopping it needs when the API does not have it, as JSON.
+TERMINATION = "skiff.pod.termination"
 PORTS = "io.kubernetes.container.ports"
 
 #: The last parts of a log's path (of the pod, the container and the attempt). None of them may be a link.
@@ -115,6 +119,8 @@ def container_config(
             security_context=container_security(pod, container, image, node, target_id),
         ),
     )
+    if termination := _termination_spec(pod):
+        config.annotations[TERMINATION] = termination
     if decided_at:
         config.annotations[DECIDED_AT] = str(decided_at)
     if container.ports:
@@ -123,6 +129,38 @@ def container_config(
     if container.lifecycle is not None and container.lifecycle.stopSignal:
         config.stop_signal = getattr(cri, container.lifecycle.stopSignal)
     return config
+
+
+def _termination_spec(pod: Pod) -> str:
+    """Returns the value of annotation TERMINATION; "" if the grace period is all there is to know."""
+    spec = pod.spec
+    is_plain = not any(container.lifecycle or container.restartPolicy for container in pod.members)
+    if is_plain and not spec.priority and spec.restartPolicy == "Always":
+        return ""
+
+    def reduced(container: Container) -> dict[str, object]:
+        fields = ("name", "lifecycle", "ports", "restartPolicy")
+        return {field: value for field in fields if (value := getattr(container, field))}
+
+    needed = {
+        "containers": [reduced(container) for container in spec.containers],
+        "initContainers": [reduced(container) for container in spec.initContainers or ()],
+        "priority": spec.priority,
+        "restartPolicy": spec.restartPolicy,
+    }
+    return msgspec.json.encode(needed).decode()
+
+
+def recover_pod(labels: Mapping[str, str], annotations: Mapping[str, str]) -> Pod:
+    """Rebuilds enough of a pod to stop it from one of its containers. Upstream: restoreSpecsFromContainerLabels."""
+    try:
+        spec = msgspec.json.decode(annotations.get(TERMINATION, "{}"), type=Spec)
+    except msgspec.MsgspecError:
+        spec = Spec()
+    grace = annotations.get(POD_GRACE, "")
+    spec = msgspec.structs.replace(spec, terminationGracePeriodSeconds=int(grace) if grace.isdigit() else 30)
+    meta = Metadata(name=labels.get(POD_NAME, ""), namespace=labels.get(POD_NAMESPACE, ""), uid=labels.get(POD_UID, ""))
+    return Pod(metadata=meta, spec=spec)
 
 
 def container_hash(container: Container) -> str:

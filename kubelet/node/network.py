@@ -16,6 +16,7 @@ from pathlib import Path
 from component_base.pki import write_file
 from component_base.programs import run_program
 from kubelet.entry import BRIDGE, COMMENT, NETWORK
+from kubelet.node.bridge import repair
 
 log = logging.getLogger(__name__)
 
@@ -100,4 +101,5 @@ async def prepare(pod_cidrs: Sequence[str], folder: Path | None, addresses: Path
         text = configuration(pod_cidrs, addresses).encode()
         if await asyncio.to_thread(write_file, folder / FILE, text, 0o644):
             log.info("the pods of this node get addresses of %s", ", ".join(pod_cidrs))
+        await repair(pod_cidrs, cluster_cidrs, addresses / NETWORK)
     await allow_forwarding(cluster_cidrs or pod_cidrs)

@@ -9,7 +9,7 @@ import asyncio
 import logging
 import os
 from collections import ChainMap
-from collections.abc import Callable, Container, Mapping
+from collections.abc import Callable, Container
 from typing import Any
 
 from msgspec import structs
@@ -18,11 +18,11 @@ from component_base.shared_trees import remove_tree
 from component_base.tasks import spawn
 from kubeclient.failures import failures
 from kubelet import metrics
-from kubelet.containers.config import POD_GRACE, POD_NAME, POD_NAMESPACE, POD_UID
+from kubelet.containers.config import POD_UID, recover_pod
 from kubelet.containers.resources import is_critical
 from kubelet.cri.client import RuntimeFailure
 from kubelet.cri.observe import observe_pod
-from kubelet.pod import MIRROR_ANNOTATION, SOURCE_ANNOTATION, Metadata, Pod, Spec
+from kubelet.pod import MIRROR_ANNOTATION, SOURCE_ANNOTATION, Pod
 from kubelet.sync.allocation import grant_resizes
 from kubelet.sync.clean import remove_all
 from kubelet.sync.parts import NodeParts
@@ -161,11 +161,11 @@ class PodFleet:
         parts = self._parts
         held: dict[str, Pod] = {}
         for sandbox in await parts.runtime.list_sandboxes():
-            held.setdefault(sandbox.labels.get(POD_UID, ""), _pod_of(sandbox.labels, {}))
+            held.setdefault(sandbox.labels.get(POD_UID, ""), recover_pod(sandbox.labels, {}))
         for container in await parts.runtime.list_containers():
-            held[container.labels.get(POD_UID, "")] = _pod_of(container.labels, container.annotations)
+            held[container.labels.get(POD_UID, "")] = recover_pod(container.labels, container.annotations)
         held.pop("", None)
-        for uid, pod in ({uid: _pod_of({POD_UID: uid}, {}) for uid in parts.volumes.present()} | held).items():
+        for uid, pod in ({uid: recover_pod({POD_UID: uid}, {}) for uid in parts.volumes.present()} | held).items():
             if uid not in self.workers and uid not in self._orphans:
                 if uid in held:
                     metrics.ORPHANS.add()
@@ -187,13 +187,6 @@ class PodFleet:
             log.warning("%s cannot be removed yet: %s", pod.full_name, error)
         finally:
             del self._orphans[pod.uid]
-
-
-def _pod_of(labels: Mapping[str, str], annotations: Mapping[str, str]) -> Pod:
-    """The parts of the pod that its containers' labels contain."""
-    grace = annotations.get(POD_GRACE, "")
-    meta = Metadata(name=labels.get(POD_NAME, ""), namespace=labels.get(POD_NAMESPACE, ""), uid=labels.get(POD_UID, ""))
-    return Pod(metadata=meta, spec=Spec(terminationGracePeriodSeconds=int(grace) if grace.isdigit() else 30))
 
 
 def _sweep_files(parts: NodeParts, known: Container[str]) -> None:

@@ -11,8 +11,9 @@ from component_base.clock import Clock
 from component_base.hosts import has_address
 from component_base.pki import LEAF_DAYS
 from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import fallback_address, preflight
+from skiff.cluster.host import fallback_address, preflight, storage
 from skiff.cluster.host.preflight import Finding
+from skiff.cluster.membership import versions
 from skiff.cluster.pki import certificates, worker_certificates
 from skiff.cluster.supervisor import launch, status
 
@@ -21,6 +22,20 @@ LEAST_FREE = 0.15
 SOON_DAYS = 14.0
 #: The clocks of two hosts may differ a little.
 MINUTE_SECONDS = 60.0
+
+
+def inspect_node(layout: Layout) -> Iterator[Finding]:
+    """Yields problems only: missing data, and components that run outdated code. Works without settings, too."""
+    try:
+        storage.check(layout)
+    except SettingsError as error:
+        yield Finding("data", False, "this node cannot start", str(error))
+    if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):
+        advice = "this node is partly stopped; run `skiff down` to finish that, or `skiff up`"
+        yield Finding("supervisor", False, "shutting down", advice)
+    if names := versions.outdated(layout):
+        detail = f"skiff's code has changed, but the old code is still running in {', '.join(names)}"
+        yield Finding("version", False, detail, "`skiff upgrade` restarts them; pods keep running", fatal=False)
 
 
 def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:

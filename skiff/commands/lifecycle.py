@@ -13,7 +13,7 @@ from kinds.parts import ages
 from skiff.cluster import health
 from skiff.cluster.config import schedule, settings
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import preflight, systemd
+from skiff.cluster.host import preflight, storage, systemd
 from skiff.cluster.membership import leaders
 from skiff.cluster.pki import certificates
 from skiff.cluster.supervisor import launch, status
@@ -31,6 +31,7 @@ def show_status(state_dir: Path) -> None:
     layout, clock = Layout.of(state_dir), SystemClock()
     current = status.read(layout.status)
     if current is None:
+        storage.check(layout)
         if layout.settings.exists():
             stop(f"the cluster in {layout.state} has not run since this host started; `skiff up` starts it")
         stop(f"there is no cluster in {layout.state}; `skiff up` makes one")
@@ -57,6 +58,10 @@ def show_status(state_dir: Path) -> None:
         click.echo(f"\nThe first certificate to end is {expiry.name}, in {expiry.days:.0f} days.")
     if wanted is not None and wanted.backups is not None:
         click.echo(_last_backup(wanted.backups, now))
+    for finding in health.inspect_node(layout):
+        if finding.fatal:
+            stop(finding.advice)
+        click.echo(f"Warning: {finding.detail}. {finding.advice}.")
     if rows and not alive and all(row[1] == "stopped" for row in rows):
         stop("the cluster is stopped; `skiff up` starts it again")
     if not alive:
@@ -89,6 +94,8 @@ def doctor(state_dir: Path) -> None:
     found = preflight.inspect_host(wanted is None or wanted.pods)
     if wanted is not None and os.access(layout.pki, os.R_OK):
         found += health.inspect_cluster(wanted, layout, SystemClock())
+    if os.geteuid() == 0:
+        found += health.inspect_node(layout)
     for finding in found:
         mark = "ok  " if finding.ok else ("FAIL" if finding.fatal else "warn")
         click.echo(f"{mark}  {finding.subject}: {finding.detail}")

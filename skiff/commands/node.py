@@ -9,6 +9,7 @@ from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
+from skiff.cluster import workflow
 from skiff.cluster.config.settings import PURGE
 from skiff.cluster.membership import etcd_members, quorum, versions
 from skiff.cluster.membership.token_discovery import is_ready
@@ -34,7 +35,9 @@ def node_alone(state_dir: Path, yes: bool) -> None:
     clock = SystemClock()
     if not yes:
         click.confirm("The other masters may never come back with their data. Go on alone?", abort=True)
-    asyncio.run(quorum.go_on_alone(wanted, layout, clock, Progress(clock).say))
+    say = Progress(clock).say
+    with workflow.lock(layout, say):
+        asyncio.run(quorum.go_on_alone(wanted, layout, clock, say))
     click.echo("\nRun `skiff node remove NAME` for each of the lost, then add masters again.")
 
 

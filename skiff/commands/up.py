@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import check_docker
 from cri_shim.images.built_in import TOOLBOX_IMAGE
+from skiff.cluster import workflow
 from skiff.cluster.backup.archive import check_finished
 from skiff.cluster.config import plan, settings, user_kubeconfig
 from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
@@ -111,6 +113,11 @@ PODS = click.option(
     "such as kube-prometheus. Give it on each host; those that join later take it over.",
 )
 @EXTRA_CONFIG
+@click.option(
+    "--accept-storage-changes",
+    is_flag=True,
+    help="Start although a disk or the volumes directory is gone, because you moved the data or they are lost.",
+)
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the node is Ready.")
 @click.option("--foreground", is_flag=True, help="Stay, and end the services with this process: for systemd.")
 @click.option(
@@ -126,6 +133,7 @@ def up(
     extra: tuple[str, ...],
     wait: bool,
     foreground: bool,
+    accept_storage_changes: bool,
     write_context: bool,
     **flags: Any,
 ) -> None:
@@ -150,19 +158,15 @@ def up(
             given["etcd_certificates"] = True
         if flags["container_runtime"] == "docker" and (socket := docker_socket(os.environ.get("DOCKER_HOST", ""))):
             given["docker_socket"] = socket
+        preflight.need_root("starting a cluster needs root, for containers and network")
         if foreground:
             asyncio.run(startup.await_address(layout, clock))
-        wanted = decide(layout, given, apiserver_port)
-        if wanted.container_runtime == "docker":
-            asyncio.run(check_docker(wanted.docker_socket))
-        if etcd_certificates is not None:
-            external_etcd.keep(layout, etcd_certificates)
-        encryption.take_over(layout, wanted)
-        if foreground:
-            asyncio.run(startup.prepare(wanted, layout, clock, progress.say))
-            startup.check_ports(wanted, layout)
-            launch.become_supervisor(layout, clock)
-        asyncio.run(startup.bring_up(wanted, layout, clock, progress.say, wait))
+        # The holder of the lock may be waiting for the unit or the supervisor.
+        with nullcontext() if foreground or launch.is_supervised(layout) else workflow.lock(layout, progress.say):
+            wanted = decide(layout, given, apiserver_port)
+            if accept_storage_changes:
+                startup.accept_storage_changes(layout)
+            _start(startup.Start(wanted, layout, progress.say, wait), etcd_certificates, foreground)
         if wanted.role == "worker":
             click.echo(f"\nThis host is node {wanted.node_name} of {wanted.server}.")
             return
@@ -179,6 +183,19 @@ def up(
     say_what_next(write_context, layout)
 
 
+def _start(run: startup.Start, etcd_certificates: Path | None, foreground: bool) -> None:
+    workflow.run(startup.PREFLIGHT, run)
+    if run.node.container_runtime == "docker":
+        asyncio.run(check_docker(run.node.docker_socket))
+    if etcd_certificates is not None:
+        external_etcd.keep(run.layout, etcd_certificates)
+    encryption.take_over(run.layout, run.node)
+    if foreground:
+        workflow.run(startup.PREPARE, run)
+        launch.become_supervisor(run.layout, run.clock)
+    workflow.run(startup.UP, run)
+
+
 def docker_socket(address: str) -> str | None:
     """The socket that DOCKER_HOST names, as for the `docker` command; None for the usual one."""
     if address and not address.startswith("unix:///"):
@@ -190,7 +207,6 @@ def docker_socket(address: str) -> str | None:
 
 def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None) -> ClusterSettings:
     """The settings to use. Raises SettingsError before anything is changed."""
-    preflight.need_root("starting a cluster needs root, for containers and network")
     check_finished(layout)
     existing = settings.load(layout.settings)
     preflight.need_tools(bool(given.get("pods", existing is None or existing.pods)))

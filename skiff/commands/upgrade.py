@@ -7,10 +7,11 @@ from pathlib import Path
 import click
 
 from component_base.clock import Clock, SystemClock
+from skiff.cluster import workflow
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import preflight, systemd
-from skiff.cluster.membership import versions
+from skiff.cluster.host import preflight, storage, systemd
+from skiff.cluster.membership import identity, versions
 from skiff.cluster.phases import post_start, startup
 from skiff.cluster.phases.upgrade import RefusedError, Upgrade
 from skiff.cluster.supervisor import launch
@@ -33,7 +34,11 @@ def upgrade(state_dir: Path) -> None:
         if not launch.supervisor_pid(layout):
             stop("nothing runs here, so there is nothing to change: `skiff up` starts this version")
         preflight.need_tools(wanted.pods)  # a new version may use programs that the earlier one did not
-        asyncio.run(change(wanted, layout, clock, progress))
+        with workflow.lock(layout, progress.say):
+            storage.check(layout)
+            startup.record_node(layout)
+            storage.accept(layout)
+            asyncio.run(change(wanted, layout, clock, progress))
     except RefusedError as error:
         # The earlier version restores its objects and files, which this version may have changed.
         again = ("-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}")
@@ -63,3 +68,4 @@ async def change(wanted: ClusterSettings, layout: Layout, clock: Clock, progress
         systemd.install(layout)
     if wanted.role == "control-plane":
         await post_start.note_version(wanted, layout)
+    await identity.record(wanted, layout)

@@ -134,7 +134,7 @@ class Cluster:
         subprocess.run(["ip", "netns", "delete", self.namespace], check=False, capture_output=True)
 
     def remove(self) -> None:
-        self.skiff("down", "--purge", "--yes", check=False)
+        self.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
         self.remove_network()
         shutil.rmtree(self.folder.parent, ignore_errors=True)
 

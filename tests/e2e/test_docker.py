@@ -60,7 +60,7 @@ def docker(engine: Engine) -> Iterator[Cluster]:
         made.skiff("up", f"--node-ip={NODE_IP}", "--node-name=whale", "--no-kubeconfig", "--container-runtime=docker")
         yield made
     finally:
-        made.skiff("down", "--purge", "--yes", check=False)
+        made.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
         left = made.run("docker", "ps", "--all", "--quiet", check=False).stdout
     assert not left, "containers are left after `skiff down --purge`"
 

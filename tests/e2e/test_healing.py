@@ -13,8 +13,8 @@ import pytest
 import yaml
 
 from skiff.cluster.config.settings import Layout
+from skiff.cluster.host import mounts as host_mounts
 from skiff.cluster.host import systemd
-from skiff.cluster.phases import teardown
 from tests.e2e.cluster import Cluster, Kubectl, eventually, is_ready
 
 SERVICES = (
@@ -135,7 +135,7 @@ def test_one_start_brings_everything_back_after_a_loss_of_power(
     """Processes, mounts, sockets, network devices and firewall rules are gone; then systemd runs the unit's line."""
     before = {pod["metadata"]["name"] for pod in ready_pods(newest, application)}
     cluster.lose_power()
-    teardown.unmount_below(cluster.folder)
+    host_mounts.unmount(Layout.of(cluster.folder))
     shutil.rmtree(cluster.folder / "run")
     cluster.make_network()
     start = re.search("^ExecStart=(.*)", systemd.text(Layout.of(cluster.folder)), re.MULTILINE)
@@ -158,7 +158,7 @@ def test_a_stateful_set_keeps_its_rows_until_its_claim_goes(cluster: Cluster, ne
     newest("scale", "-n", namespace, "statefulset/db", "--replicas=0")
     eventually(lambda: not newest.pods(namespace, "app=db"), "no pod is left")
     newest("scale", "-n", namespace, "statefulset/db", "--replicas=1")
-    cluster.skiff("down")
+    cluster.skiff("down", "--grace-period=2")
     cluster.up()
 
     def rows() -> str:

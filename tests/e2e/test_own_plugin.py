@@ -23,7 +23,7 @@ def other() -> Iterator[Cluster]:
         made.skiff("up", f"--node-ip={NODE_IP}", "--node-name=own", "--no-kubeconfig", "--container-runtime=containerd")
         yield made
     finally:
-        made.skiff("down", "--purge", "--yes", check=False)
+        made.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
         made.remove_network()
         shutil.rmtree(folder, ignore_errors=True)
 

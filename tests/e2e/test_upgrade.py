@@ -30,7 +30,7 @@ def earlier() -> Iterator[Cluster]:
             made.run(FROM / ".venv/bin/skiff", "up", *flags, timeout=240)
             yield made
         finally:
-            made.skiff("down", "--purge", "--yes", check=False)
+            made.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
             made.remove_network()
 
 

@@ -28,7 +28,7 @@ def far_away() -> Iterator[Cluster]:
         made.run(PROGRAMS / "skiff", "up", *flags, f"--state-dir={made.folder}", timeout=240, cwd=folder)
         yield made
     finally:
-        down = ("down", "--purge", "--yes", f"--state-dir={made.folder}")
+        down = ("down", "--purge", "--yes", "--grace-period=0", f"--state-dir={made.folder}")
         made.run(PROGRAMS / "skiff", *down, check=False, cwd=folder)
         made.remove_network()
         shutil.rmtree(folder, ignore_errors=True)

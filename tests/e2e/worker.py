@@ -77,4 +77,4 @@ class Worker:
         self.node.lose_power()
 
     def remove(self) -> None:
-        self.node.run(SKIFF, "down", "--purge", "--yes", f"--state-dir={self.folder}", check=False)
+        self.node.run(SKIFF, "down", "--purge", "--yes", "--grace-period=0", f"--state-dir={self.folder}", check=False)

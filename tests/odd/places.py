@@ -202,7 +202,7 @@ def real() -> Iterator[Callable[[], Any]]:
             )
         finally:
             _enter(os.dup(outside))
-            cluster.skiff("down", "--purge", "--yes", check=False)
+            cluster.skiff("down", "--purge", "--yes", "--grace-period=0", check=False)
             cluster.remove_network()
 
     try:

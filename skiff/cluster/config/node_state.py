@@ -38,8 +38,9 @@ def load(layout: Layout) -> NodeState:
 
 def update(layout: Layout, **changes: Any) -> None:
     """Changes fields of the state atomically and durably."""
-    state = msgspec.structs.replace(load(layout), **changes)
-    write_file(layout.node_state, msgspec.json.format(msgspec.json.encode(state)) + b"\n", 0o644)
+    with layout.lock_records():
+        state = msgspec.structs.replace(load(layout), **changes)
+        write_file(layout.node_state, msgspec.json.format(msgspec.json.encode(state)) + b"\n", 0o644)
 
 
 def has_datastore(layout: Layout) -> bool:
@@ -62,7 +63,7 @@ def _infer_stage(layout: Layout) -> Stage:
     except SettingsError:
         return "initialized"
     if stored is None:
-        return "initialized" if has_datastore(layout) or has_run(layout) else "new"
+        return "initialized" if has_datastore(layout) or layout.log_of("kube_proxy").exists() else "new"
     if stored.role == "worker":
         return "joined"
     if layout.etcd.exists() or has_run(layout):

@@ -5,10 +5,12 @@ settings, and all other commands read them. A later `skiff up` with other flags 
 refuses and names the flag.
 """
 
+import fcntl
 import hashlib
 import ipaddress
 import os
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Literal
 
@@ -92,6 +94,14 @@ class Layout:
     @property
     def command_lock(self) -> Path:
         return self._outside("/run/skiff-locks", ".lock")
+
+    @contextmanager
+    def lock_records(self) -> Iterator[None]:
+        """Serializes updates of the node state and the host record, which commands and the supervisor both write."""
+        self.command_lock.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        with self.command_lock.with_suffix(".records").open("w") as lock:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            yield
 
     def _outside(self, directory: str, suffix: str) -> Path:
         """Returns the path of a file of this node that must not depend on the state directory's disk."""

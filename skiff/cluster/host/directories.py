@@ -1,9 +1,7 @@
 """Files a node needs before its services start: folders with the right modes, containerd's configuration."""
 
 import contextlib
-import os
 import shutil
-from pathlib import Path
 
 from cri_shim.entry import containerd_config
 from skiff.cluster.config import plan
@@ -13,10 +11,14 @@ from skiff.cluster.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSe
 LEAST_BYTES = 16 << 20
 
 
-def prepare(settings: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError if a path cannot be used."""
+def check_path(layout: Layout) -> None:
     if len(str(layout.run)) > MAX_RUN_PATH:
         raise SettingsError(f"--state-dir: {layout.state} is too long a path for unix sockets; choose a shorter one")
+
+
+def prepare(settings: ClusterSettings, layout: Layout) -> None:
+    """Raises SettingsError if a path cannot be used."""
+    check_path(layout)
     for folder, mode in (
         (layout.state, 0o711),
         (layout.run, 0o711),
@@ -53,25 +55,5 @@ def are_left(layout: Layout) -> bool:
     """Whether the folder has files of skiff without its settings, as after an interrupted removal. In a folder of the
     user's choice, names like `log` or `etcd` may be anybody's.
     """
-    certain = (layout.shim, layout.containerd_config, layout.unfinished)
+    certain = (layout.shim, layout.containerd_config, layout.unfinished, layout.node_state)
     return any(part.exists() for part in (layout.parts if layout.state == DEFAULT_STATE else certain))
-
-
-def remove(layout: Layout) -> list[Path]:
-    """Removes our files, and the folder unless others have files there. Returns what could not be removed."""
-    left: list[Path] = []
-    for link in layout.log_links:
-        if link.is_symlink() and os.readlink(link) == f"{layout.logs.name}/{link.name}":
-            link.unlink()
-    for part in layout.parts:
-        if left and part == layout.settings:
-            break
-        if part.is_dir() and not part.is_symlink():
-            shutil.rmtree(part, ignore_errors=True)
-        else:
-            part.unlink(missing_ok=True)
-        if part.exists() and any(part.iterdir()):  # an empty folder may be the mount point of a disk or volume
-            left.append(part)
-    with contextlib.suppress(OSError):
-        layout.state.rmdir()
-    return left

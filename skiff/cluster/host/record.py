@@ -5,7 +5,6 @@ Add an entry before creating the resource and discard it after removing it: then
 """
 
 import errno
-import fcntl
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
@@ -18,8 +17,8 @@ from skiff.cluster.config.settings import Layout, SettingsError
 MOUNT, LINK, NFT_TABLE = "mount", "link", "nft-table"
 #: Routes, iptables rules and addresses, which components create at run time and label as skiff's.
 LABELLED = "labelled"
-#: Facts: the node's name once it belongs to a cluster, and the owner's mount points that hold its data.
-NODE, REQUIRED_MOUNT = "node", "required-mount"
+#: Facts: the node's name once it belongs to a cluster, the owner's mount points that hold its data, and its volumes.
+NODE, REQUIRED_MOUNT, VOLUMES = "node", "required-mount", "volumes-directory"
 
 Entries = dict[str, list[str]]
 
@@ -31,6 +30,12 @@ def exists(layout: Layout) -> bool:
 def names(layout: Layout, kind: str) -> list[str]:
     """Returns the recorded resources of one kind. Raises SettingsError if the record is damaged."""
     return _read(_path(layout)).get(kind, [])
+
+
+def of_other_nodes(layout: Layout, kind: str) -> list[str]:
+    """Returns the entries of one kind in the records of this host's other state directories."""
+    others = (path for path in layout.host_record.parent.glob("*.json") if path != layout.host_record)
+    return [name for path in others for name in _read(path).get(kind, [])]
 
 
 def add(layout: Layout, kind: str, *added: str) -> None:
@@ -70,9 +75,7 @@ def _read(path: Path) -> Entries:
 
 
 def _change(layout: Layout, kind: str, change: Callable[[list[str]], Iterable[str]]) -> None:
-    layout.command_lock.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with layout.command_lock.with_suffix(".record").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)  # the supervisor writes, too
+    with layout.lock_records():
         entries = _read(_path(layout))
         entries["state-directory"] = [str(layout.state)]
         entries[kind] = sorted(change(entries.get(kind, [])))

@@ -6,9 +6,12 @@ Hosts with systemd share all their mounts already; others, and containers, often
 
 import logging
 import subprocess
+from contextlib import suppress
 from pathlib import Path
 
 from component_base import mount_table
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.host import record
 
 log = logging.getLogger(__name__)
 
@@ -21,8 +24,11 @@ def commands(folder: Path, mountinfo: str) -> list[list[str]]:
     return [["mount", "--bind", str(folder), str(folder)], ["mount", "--make-rshared", str(folder)]]
 
 
-def share(folder: Path) -> None:
-    for command in commands(folder.resolve(), mount_table.read()):
+def share(layout: Layout) -> None:
+    directory = layout.kubelet.resolve()
+    for command in commands(directory, mount_table.read()):
+        with suppress(OSError):  # the node must also start with a full disk
+            record.add(layout, record.MOUNT, str(directory))
         done = subprocess.run(command, check=False, capture_output=True, text=True)
         if done.returncode != 0:
             log.warning("pods with storage drivers will not start: %s: %s", " ".join(command), done.stderr.strip())

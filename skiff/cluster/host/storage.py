@@ -109,6 +109,7 @@ def accept(layout: Layout) -> None:
     stored = settings.load(layout.settings)
     if stored is not None and stored.pods:
         directory = volumes_directory(layout)
+        record.replace(layout, record.VOLUMES, str(directory.resolve()))
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         write_file(directory / VOLUMES_MARKER, b"skiff checks for this file to detect an unmounted disk.\n", 0o644)
         node_state.update(layout, has_volumes_directory=True)

@@ -5,13 +5,16 @@ down` ask systemd to start and stop it; so there is one supervisor, and systemd 
 """
 
 import os
+import re
 import socket
 import subprocess
 import sys
 from contextlib import suppress
 from pathlib import Path
 
+from component_base.pki import write_file
 from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.host import record, storage
 
 UNIT = "skiff.service"
 FOLDER = Path("/etc/systemd/system")
@@ -19,9 +22,14 @@ NOTIFY_SOCKET = "NOTIFY_SOCKET"
 
 
 def text(layout: Layout, python: str = sys.executable) -> str:
-    skiff, settings = f"{_quoted(python)} -m skiff", _quoted(layout.settings, in_command=False)
+    """Returns the unit file. Raises SettingsError for a path that systemd cannot take."""
+    paths = {
+        *(path.resolve() for path in storage.data_directories(layout)),
+        *record.names(layout, record.REQUIRED_MOUNT),
+    }
+    mounts = " ".join(sorted({f'"{_quoted(str(path), in_command=False)}"' for path in (*paths, Path(python).parent)}))
     template = Path(__file__).with_name("unit.txt").read_text()
-    return template.format(settings=settings, skiff=skiff, state=_quoted(layout.state))
+    return template.format(mounts=mounts, python=_quoted(python), state=_quoted(layout.state))
 
 
 def _quoted(path: Path | str, *, in_command: bool = True) -> str:
@@ -48,14 +56,30 @@ def install(layout: Layout, folder: Path = FOLDER) -> None:
     unit = folder / UNIT
     if unit.exists() and not is_installed(layout, folder):
         raise SettingsError(f"{unit} starts another cluster; `skiff uninstall` with its --state-dir removes it")
-    folder.mkdir(parents=True, exist_ok=True)
-    part = unit.with_suffix(".part")
-    part.write_text(text(layout))
-    part.replace(unit)
+    write_file(unit, text(layout).encode(), 0o644)
     if folder == FOLDER:
         _systemctl("enable", UNIT)
         if systemd_runs():
             _systemctl("daemon-reload")
+
+
+def refresh(layout: Layout, folder: Path = FOLDER) -> bool:
+    """Updates an installed unit for a new template, other disks or a moved installation. Returns whether it changed.
+
+    A unit that runs another existing installation is left to `skiff upgrade`. A disabled unit stays disabled.
+    """
+    if not is_installed(layout, folder):
+        return False
+    found = re.search(r'^ExecStart="?(.*?)"? -m skiff ', (folder / UNIT).read_text(), re.MULTILINE)
+    python = Path(found[1].replace("%%", "%").replace("$$", "$")) if found else None
+    if python is None or (python.exists() and python.parent != Path(sys.executable).parent):
+        return False
+    changed = write_file(
+        folder / UNIT, text(layout, str(python) if python.exists() else sys.executable).encode(), 0o644
+    )
+    if changed and folder == FOLDER and systemd_runs():
+        _systemctl("daemon-reload")
+    return changed
 
 
 def uninstall(layout: Layout, folder: Path = FOLDER) -> bool:
@@ -76,11 +100,27 @@ def systemd_runs() -> bool:
 
 
 def is_in_charge(layout: Layout) -> bool:
-    """Whether systemd runs this cluster's supervisor and is not stopping it: then the unit's own `skiff down` asks."""
-    if not systemd_runs() or not is_installed(layout):
-        return False
-    state = subprocess.run(["systemctl", "is-active", UNIT], capture_output=True, text=True, check=False).stdout.strip()
-    return state in ("active", "activating", "reloading")
+    """Returns whether systemd is running this node's supervisor, and is not stopping it."""
+    return _state(layout) in ("active", "activating", "reloading")
+
+
+def is_exec_stop(layout: Layout) -> bool:
+    """Returns whether this process is the unit's ExecStop, for which systemd sets SERVICE_RESULT."""
+    return "SERVICE_RESULT" in os.environ and _state(layout) == "deactivating"
+
+
+def is_restarting() -> bool:
+    """Returns whether the unit is stopping for a restart. In doubt it is not, so that pods are stopped gracefully."""
+    jobs = _query("list-jobs", "--no-legend", "--full", UNIT).splitlines()
+    return any(job.split()[1:3] in ([UNIT, "restart"], [UNIT, "try-restart"]) for job in jobs)
+
+
+def _state(layout: Layout) -> str:
+    return _query("is-active", UNIT) if systemd_runs() and is_installed(layout) else ""
+
+
+def _query(*words: str) -> str:
+    return subprocess.run(["systemctl", *words], capture_output=True, text=True, check=False).stdout.strip()
 
 
 def start(*, wait: bool) -> None:

@@ -1,66 +1,18 @@
-"""How a host becomes a further master: it learns the cluster's settings, fetches the shared keys, enrols in the store.
-
-From then on `skiff up` treats it as any host with a control plane: it issues its own certificates with those keys.
-"""
-
-import asyncio
-from collections.abc import Callable
+"""Fetches what an additional control-plane node needs to join, and takes a node out of the control plane again."""
 
 import httpx
 import msgspec
 
 from apimachinery.errors import StatusError
-from component_base.clock import Clock
 from component_base.rpc import RpcError
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
-from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout, Ports, SettingsError, save
-from skiff.cluster.host import directories, preflight
-from skiff.cluster.membership import etcd_members, token_discovery, versions
-from skiff.cluster.membership.token_discovery import Invitation, discover
-from skiff.cluster.pki import certificates, shared_keys
+from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.membership import etcd_members, versions
+from skiff.cluster.membership.token_discovery import Invitation
+from skiff.cluster.pki import shared_keys
 from skiff.cluster.pki.bootstrap_tokens import SECRETS
 from skiff.cluster.pki.shared_keys import SharedKeys
-from skiff.cluster.supervisor import launch
-
-
-async def join(
-    layout: Layout,
-    invited: Invitation,
-    key: str,
-    node: tuple[str, str],
-    pods: bool,
-    clock: Clock,
-    say: Callable[[str], None],
-) -> ClusterSettings:
-    """The settings of this master, whose keys and certificates are on disk. Raises SettingsError.
-
-    `node` is its name and --node-ip; without `pods` it is no node of the cluster.
-    """
-    ca = await discover(invited, clock)
-    say("the cluster's authority has the hash that was given, and the token signed for it")
-    async with RestClient(KubeConfig(invited.server, ca, token=invited.token), "skiff", clock) as client:
-        learned = await asyncio.to_thread(
-            preflight.located, await token_discovery.learn(client, invited, node[0]), node[1]
-        )
-        keys = await fetch(client, invited, key)
-    if keys.files["ca.crt"].encode().strip() != ca.strip():
-        raise SettingsError(
-            "the stored keys are of another authority; `skiff token create --control-plane` stores anew"
-        )
-    wanted = msgspec.structs.replace(master_settings(learned, keys), pods=pods)
-    if problem := launch.taken_ports(wanted):
-        raise SettingsError(problem)
-    directories.prepare(wanted, layout)
-    shared_keys.write_files(layout, keys)
-    certificates.ensure(wanted, layout, clock)
-    say(f"the cluster's keys, and certificates issued with them, in {layout.pki}")
-    if not keys.etcd_servers:
-        wanted = await etcd_members.enrol(wanted, layout, keys.members, clock)
-        say(f"a member of the store beside {', '.join(wanted.store_peers)}: it learns first, then votes")
-    # Written last: a join that was interrupted before is simply repeated.
-    save(layout.settings, wanted)
-    return wanted
 
 
 async def fetch(client: RestClient, invited: Invitation, key: str) -> SharedKeys:
@@ -103,6 +55,8 @@ async def leave(wanted: ClusterSettings, layout: Layout) -> str:
     try:
         if not await etcd_members.leave(wanted, layout):
             return ""
+    except OSError as error:
+        return f"the etcd client certificate is unusable ({error}), so no other node was told that this one leaves"
     except RpcError as error:
         if etcd_members.UNHEALTHY in error.message:
             raise SettingsError(

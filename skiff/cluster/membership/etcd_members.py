@@ -19,6 +19,7 @@ from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 
 PAUSE_SECONDS = 0.2
 CALL_SECONDS = 5.0
+ELECTION_SECONDS = 30.0
 TURN_SECONDS = 90.0
 TOO_MANY, UNHEALTHY = "too many learner members", "unhealthy cluster"
 #: Errors that pass: the new member has not started or not caught up, or the others are electing a leader.
@@ -48,14 +49,14 @@ def client(layout: Layout, endpoints: tuple[str, ...]) -> EtcdClient:
 
 
 async def enrol(settings: ClusterSettings, layout: Layout, endpoints: tuple[str, ...], clock: Clock) -> ClusterSettings:
-    """Add this host's member to the store behind `endpoints`. The settings returned start it there.
+    """Adds this host as a learner, after `remove_previous`. Returns the settings that start it.
 
     Masters that join at the same time wait for each other: a store has one learner. A join that was cut off may be done
     again. Raises SettingsError.
     """
     own = peer_url(settings)
     try:
-        async with client(layout, endpoints) as store:
+        async with client(layout, _others(settings, endpoints)) as store:
             if any(one.name == settings.node_name and own not in one.peer_urls for one in await store.members()):
                 raise SettingsError(
                     f"--node-name: another master is called {settings.node_name}; give this host another name, or run "
@@ -74,14 +75,63 @@ async def enrol(settings: ClusterSettings, layout: Layout, endpoints: tuple[str,
     )
 
 
+async def is_active(settings: ClusterSettings, layout: Layout, endpoints: tuple[str, ...]) -> bool:
+    """Returns whether this node's member is running as a part of the etcd cluster at `endpoints`.
+
+    IDs alone do not tell: a cluster that was bootstrapped twice with the same flags has the same ones.
+    """
+    try:
+        async with (
+            client(layout, (client_url(settings),)) as local,
+            client(layout, _others(settings, endpoints)) as remote,
+        ):
+            own, members = await local.status(), {member.id for member in await remote.members()}
+            if (
+                own.header.member_id not in members
+                or own.header.cluster_id != (await remote.status()).header.cluster_id
+            ):
+                return False
+            return own.isLearner or members == {member.id for member in await local.members()}
+    except (RpcError, OSError):
+        return False
+
+
+def _others(settings: ClusterSettings, endpoints: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(url for url in endpoints if url != client_url(settings)) or endpoints
+
+
+async def remove_previous(
+    settings: ClusterSettings,
+    previous: ClusterSettings | None,
+    layout: Layout,
+    endpoints: tuple[str, ...],
+    clock: Clock,
+) -> None:
+    """Removes the member that this host had before, if any. Raises SettingsError unless the others have a quorum.
+
+    That member may have voted, so it must not return under the same ID without its log.
+    """
+    own = {peer_url(settings), peer_url(previous or settings)}
+    deadline = clock.monotonic() + ELECTION_SECONDS
+    async with client(layout, _others(settings, endpoints)) as etcd:
+        while True:
+            try:
+                for member in await etcd.members():
+                    is_ours = member.name == settings.node_name or peer_url(settings) in member.peer_urls
+                    if is_ours and own.intersection(member.peer_urls):
+                        await etcd.remove_member(member.id)
+                return
+            except RpcError as error:
+                if clock.monotonic() >= deadline:
+                    raise SettingsError(
+                        f"etcd at {', '.join(endpoints)} cannot change its members: {_why(error)}. Start the other "
+                        "control-plane nodes, then run `skiff join` again"
+                    ) from error
+            await clock.sleep(PAUSE_SECONDS)
+
+
 async def _add(store: EtcdClient, own: str, clock: Clock) -> None:
     """Tells the store to expect a new member at `own`."""
-    mine = next((one for one in await store.members() if own in one.peer_urls), None)
-    if mine is not None and not mine.name:
-        return  # it was added by a join that was interrupted
-    if mine is not None:
-        # This member may have voted, but its disk is gone, so it must not come back under the same id.
-        await store.remove_member(mine.id)
     end = clock.monotonic() + TURN_SECONDS
     while True:
         try:

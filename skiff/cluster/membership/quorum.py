@@ -14,6 +14,7 @@ from component_base.clock import Clock
 from component_base.rpc import RpcError
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import storage
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.supervisor import launch, status
 
@@ -25,6 +26,7 @@ async def go_on_alone(wanted: ClusterSettings, layout: Layout, clock: Clock, say
     """Raises SettingsError."""
     if wanted.etcd_servers:
         raise SettingsError("the store is outside the cluster: start one of its members with --force-new-cluster")
+    storage.check(layout)
     await _check_others(wanted, layout)
     alone = msgspec.structs.replace(wanted, store_peers={}, store_members=())
     settings.save(layout.settings, alone)

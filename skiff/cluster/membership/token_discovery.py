@@ -130,11 +130,11 @@ def is_signed(config_map: dict[str, Any], token: str) -> bool:
 FILES = ("kubelet.conf", *AGENT_FILES)
 
 
-async def learn(client: RestClient, invited: Invitation, node_name: str) -> ClusterSettings:
-    """The settings for this worker, after checking that its name is free. Raises SettingsError."""
+async def learn(client: RestClient, invited: Invitation, node_name: str, rejoining: bool = False) -> ClusterSettings:
+    """Returns the settings for a worker. Its name must be free, unless it is `rejoining`. Raises SettingsError."""
     try:
         found = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
-        taken = await is_ready(client, node_name)
+        taken = not rejoining and await is_ready(client, node_name)
     except StatusError as error:
         raise SettingsError(_refused(error, invited)) from error
     except httpx.TransportError as error:

@@ -50,6 +50,14 @@ def of_services(layout: Layout) -> str:
     return own() if ours and all(are_new) else ""
 
 
+def outdated(layout: Layout) -> list[str]:
+    """Returns the components of this installation that were started before its sources changed, as by `git pull`."""
+    changed = max(path.stat().st_mtime for path in _sources())
+    running = [process for process in status.processes(layout.status) if status.is_running(process.pid, process.argv)]
+    ours = [process for process in running if Path(process.argv[0]).parent == Path(sys.executable).parent]
+    return [process.name for process in ours if process.since < changed]
+
+
 async def note(client: RestClient, master: str, version: str) -> None:
     """Raises StatusError, TransportError."""
     await merge(client, PATH, {"data": {PREFIX + master: version}})

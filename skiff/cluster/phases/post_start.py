@@ -2,7 +2,6 @@
 
 import asyncio
 from collections import defaultdict
-from collections.abc import Callable
 
 import httpx
 
@@ -18,12 +17,11 @@ from skiff.cluster.addons import bootstrap_objects
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import versions
 from skiff.cluster.pki import worker_certificates
+from skiff.cluster.workflow import Say
 
 NODE_SECONDS = 60.0
 TOKEN_SECONDS = 15.0
 
-#: Prints a line of progress for the user.
-Say = Callable[[str], None]
 #: An event for each service.
 Ready = defaultdict[str, asyncio.Event]
 

@@ -1,25 +1,24 @@
-"""Starts the services of this host, and completes the cluster while they become ready.
-
-What `skiff up`, `skiff join` and the start at boot have in common.
-"""
+"""The phases that start a node, for `skiff up`, `skiff join` and the unit; the lists are at the end of this file."""
 
 import asyncio
 from collections import defaultdict
+from dataclasses import dataclass, field
 
-from component_base.clock import Clock
+from component_base.clock import Clock, SystemClock
 from component_base.hosts import has_address
 from component_base.pki import write_private
 from component_base.processes import end_foreign
-from skiff.cluster.config import settings
+from skiff.cluster import workflow
+from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.plan import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, fallback_address
-from skiff.cluster.membership import etcd_members
-from skiff.cluster.phases import post_start
-from skiff.cluster.phases.post_start import Say
+from skiff.cluster.host import directories, fallback_address, network, record, storage, systemd
+from skiff.cluster.membership import etcd_members, identity
+from skiff.cluster.phases import adoption, post_start
 from skiff.cluster.pki import certificates
 from skiff.cluster.pki.worker_certificates import BOOTSTRAP, serves_verified
 from skiff.cluster.supervisor import launch, status
+from skiff.cluster.workflow import Phase, Say
 
 START_SECONDS = 120.0
 SERVING_SECONDS = 30.0
@@ -27,34 +26,111 @@ ADDRESS_SECONDS = 30.0
 MAX_DEATHS = 5
 
 
-async def bring_up(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
-    """Raises SettingsError. With `wait` it returns when the node is Ready."""
-    # After an interruption no file may be due, while services still use the certificates that they have read.
-    written = [one.name for one in layout.kubeconfigs.glob("*.conf")] if layout.renewal.exists() else []
+@dataclass
+class Start:
+    """The context of the phases."""
+
+    node: ClusterSettings
+    layout: Layout
+    say: Say
+    #: Whether to wait until the node is Ready.
+    wait: bool = True
+    clock: Clock = field(default_factory=SystemClock)
+    #: The certificates and kubeconfigs that running components have yet to read.
+    renewed: list[str] = field(default_factory=list)
+
+
+def start_node(node: ClusterSettings, layout: Layout, say: Say, wait: bool = True) -> None:
+    """Starts the node, or brings a running one in line with its settings. Raises SettingsError."""
+    with workflow.lock(layout, say):
+        workflow.run([*PREFLIGHT, *UP], Start(node, layout, say, wait))
+
+
+def accept_storage_changes(layout: Layout) -> None:
+    """Accepts the present disks, volumes and datastore. A missing local datastore remains an error."""
+    adoption.adopt(layout)
+    storage.accept(layout)
+    if layout.settings.exists():
+        node_state.update(layout, cluster_id="")
+
+
+def _check_storage(run: Start) -> None:
+    directories.check_path(run.layout)
+    storage.check(run.layout)
+    if not run.layout.settings.exists() and systemd.is_installed(run.layout):
+        raise storage.missing_settings(run.layout)
+
+
+def record_node(layout: Layout) -> None:
+    """Records the node's stage, and what its components will create, before anything else is written."""
+    adoption.adopt(layout)
+    node_state.update(layout)
+    storage.record_mounts(layout)
+    network.claim(layout)
+
+
+async def write_files(run: Start) -> None:
+    """Writes directories, settings and certificates."""
+    layout = run.layout
+    # After an interruption no file may be due, while components still use the certificates that they have read.
+    run.renewed = [path.name for path in layout.kubeconfigs.glob("*.conf")] if layout.renewal.exists() else []
     if launch.supervisor_pid(layout):
         write_private(layout.renewal, b"")
-    written += await prepare(wanted, layout, clock, say)
-    if launch.supervisor_pid(layout):
-        if wait and wanted.pods and await post_start.is_deleted(wanted, layout):
-            say(f"node {wanted.node_name} was deleted; the kubelet starts again, to register it")
-            written.append("kubelet.conf")
-        launch.restart_readers(layout, written)
+    run.renewed += await prepare(run.node, layout, run.clock, run.say)
+    if not run.renewed:
         layout.renewal.unlink(missing_ok=True)
-        if changed := launch.changed(layout, processes(wanted, layout)):
-            say(f"new flags for {', '.join(changed)}")
-        for process in (stale := launch.stale(layout)):
-            if status.is_running(process.pid, process.argv):
-                say(f"{process.name} starts again, since its file has changed")
-                await end_foreign(process.pid, START_SECONDS)
-        if changed or (stale and wait):  # without `wait`, it may be this supervisor that repeats `skiff up`
-            status.note(layout.held_back, {})  # an upgrade may have been interrupted
-            await launch.replace_supervisor(layout, clock)
-    else:
-        check_ports(wanted, layout)
-        status.note(layout.held_back, {})  # as above
+
+
+def _record_storage(run: Start) -> None:
+    storage.accept(run.layout)
+    if node_state.load(run.layout).stage != "new":
+        record.replace(run.layout, record.NODE, run.node.node_name)
+    try:
+        if systemd.refresh(run.layout):
+            run.say(f"updated {systemd.UNIT}")
+    except OSError as error:
+        run.say(f"warning: cannot update {systemd.UNIT}: {error}")
+
+
+async def _check_membership(run: Start) -> None:
+    if run.node.etcd_servers:
+        await identity.check_external_etcd(run.node, run.layout, run.clock)
+    elif run.node.role == "control-plane":
+        await identity.check_member(run.node, run.layout)
+
+
+async def ensure_supervisor(run: Start) -> None:
+    """Starts the supervisor, or has the running one restart the components whose flags or files have changed."""
+    node, layout, say = run.node, run.layout, run.say
+    if launch.supervisor_pid(layout) and launch.is_shutting_down(layout):
+        if launch.is_supervised(layout):
+            raise SettingsError("this node is shutting down")
+        say("the last shutdown was interrupted; restarting the components")
+        await launch.stop_supervisor(layout)
+    if not launch.supervisor_pid(layout):
+        status.note(layout.held_back, {})  # an upgrade may have been interrupted
         launch.start_supervisor(layout)
-    complete = _complete_worker if wanted.role == "worker" else _complete_master
-    await complete(wanted, layout, clock, say, wait)
+        return
+    if run.wait and node.pods and await post_start.is_deleted(node, layout):
+        say(f"node {node.node_name} was deleted; the kubelet starts again, to register it")
+        run.renewed.append("kubelet.conf")
+    launch.restart_readers(layout, run.renewed)
+    layout.renewal.unlink(missing_ok=True)
+    if changed := launch.changed(layout, processes(node, layout)):
+        say(f"new flags for {', '.join(changed)}")
+    for process in (stale := launch.stale(layout)):
+        if status.is_running(process.pid, process.argv):
+            say(f"{process.name} starts again, since its file has changed")
+            await end_foreign(process.pid, START_SECONDS)
+    # Without `wait`, it may be this supervisor that repeats `skiff up`.
+    if changed or (stale and run.wait) or launch.is_installation_gone(layout):
+        status.note(layout.held_back, {})
+        await launch.replace_supervisor(layout, run.clock)
+
+
+async def _await_components(run: Start) -> None:
+    complete = _complete_worker if run.node.role == "worker" else _complete_master
+    await complete(run.node, run.layout, run.clock, run.say, run.wait)
 
 
 async def await_address(layout: Layout, clock: Clock) -> None:
@@ -95,7 +171,9 @@ def check_ports(wanted: ClusterSettings, layout: Layout) -> None:
     """Raises SettingsError if somebody else uses one of our ports."""
     # A killed supervisor leaves its services running; the next one adopts them.
     are_ours = any(status.is_running(p.pid, p.argv) for p in status.processes(layout.status))
-    if not are_ours and (problem := launch.taken_ports(wanted)):
+    if not are_ours and not launch.supervisor_pid(layout) and (problem := launch.taken_ports(wanted)):
+        if network.is_used_by_another_node():
+            problem += ". Another Kubernetes node seems to be running here, and there can be only one cluster per host"
         raise SettingsError(problem)
 
 
@@ -146,9 +224,32 @@ async def follow_start(layout: Layout, clock: Clock, say: Say, ready: post_start
                 deaths[process.name] = deaths.get(process.name, 0) + 1
                 say(f"{process.name} {process.last_exit}; it is started again")
                 if deaths[process.name] >= MAX_DEATHS:
-                    raise SettingsError(f"{process.name} does not stay up; {launch.end_of_log(layout, process.name)}")
+                    advice = f"\nThe datastore may be damaged. {storage.RECOVER}" if process.name == "etcd" else ""
+                    log = launch.end_of_log(layout, process.name)
+                    raise SettingsError(f"{process.name} does not stay up; {log}{advice}")
     except TimeoutError:
         raise SettingsError(
             f"services are missing, and none has made progress for {START_SECONDS:.0f} s; `skiff status` shows which, "
             "`skiff logs SERVICE` why"
         ) from None
+
+
+#: These change nothing.
+PREFLIGHT: list[Phase[Start]] = [
+    Phase("check-storage", _check_storage),
+    Phase("check-ports", lambda run: check_ports(run.node, run.layout)),
+]
+
+PREPARE: list[Phase[Start]] = [
+    Phase("record-node", lambda run: record_node(run.layout)),
+    Phase("files", write_files),
+    Phase("record-storage", _record_storage),
+    Phase("check-membership", _check_membership),
+]
+
+UP: list[Phase[Start]] = [
+    *PREPARE,
+    Phase("supervisor", ensure_supervisor),
+    Phase("components", _await_components),
+    Phase("identity", lambda run: identity.record(run.node, run.layout)),
+]

@@ -1,155 +1,228 @@
-"""Ends what a cluster has left running: services, containers, network. Recognises its own by their marks."""
+"""The phases of `skiff down` and `skiff delete`; the lists are at the end of this file."""
 
 import asyncio
-import contextlib
 import os
-import shlex
-import signal
-import subprocess
-from collections.abc import Sequence
-from pathlib import Path
+import shutil
+from contextlib import suppress
+from dataclasses import dataclass, field
 
-from component_base import mount_table
-from component_base.processes import children, end_foreign, wait_for_foreign
-from kube_proxy.entry import PROTOCOL, http_proxy_pid
-from kube_proxy.held_addresses import HeldAddresses
-from kubelet.entry import BRIDGE, COMMENT, NETWORK
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import fallback_address
-from skiff.cluster.supervisor import status
+from component_base.clock import Clock, SystemClock
+from component_base.processes import end_foreign
+from component_base.rpc import RpcError
+from cri_shim.entry import end_docker_containers
+from kube_proxy.entry import http_proxy_pid
+from kubeclient.kubeconfig import KubeConfigError
+from skiff.cluster import workflow
+from skiff.cluster.config import node_state, settings, user_kubeconfig
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import mounts, network, record, removal, storage, systemd
+from skiff.cluster.membership import control_plane_join
+from skiff.cluster.phases import adoption, containers
+from skiff.cluster.supervisor import launch, status
+from skiff.cluster.workflow import Phase, Say
 
-CGROUPS = Path("/sys/fs/cgroup")
-PATIENCE_SECONDS = 10.0
-TABLES = (
-    *((family, name) for family in ("ip", "ip6") for name in ("kube-proxy", "network-policies")),
-    ("bridge", "pod-senders"),
-)
+EXIT_TIMEOUT_SECONDS = 10.0
+#: Components that others depend on stop after the rest, in this order.
+STOP_LAST = (("apiserver", "cri_shim"), ("etcd", "containerd"))
 
 
-def end_services(layout: Layout) -> None:
-    """Ends services that a killed supervisor has left, and what services leave running."""
-    end_http_proxy(layout)
-    for process in reversed(status.processes(layout.status)):
+@dataclass
+class Teardown:
+    """The context of the phases."""
+
+    layout: Layout
+    say: Say
+    #: Caps each pod's grace period, in seconds.
+    max_grace: int | None = None
+    clock: Clock = field(default_factory=SystemClock)
+    #: Whether the cluster continues on other control-plane nodes.
+    has_left: bool = False
+
+    @property
+    def node(self) -> ClusterSettings | None:
+        return readable_settings(self.layout)
+
+
+def readable_settings(layout: Layout) -> ClusterSettings | None:
+    """Returns None if the settings are missing or damaged: such a node can still be stopped and deleted."""
+    try:
+        return settings.load(layout.settings)
+    except SettingsError:
+        return None
+
+
+def stop_node(layout: Layout, say: Say, max_grace: int | None = None) -> None:
+    """Stops all pods and components. Raises SettingsError."""
+    with workflow.lock(layout, say):
+        workflow.run(DOWN, Teardown(layout, say, max_grace))
+
+
+def delete_node(layout: Layout, say: Say, max_grace: int | None = None) -> None:
+    """Removes the node from its cluster and from this host. Raises SettingsError."""
+    with workflow.lock(layout, say):
+        workflow.run(DELETE, Teardown(layout, say, max_grace))
+
+
+def stop_for_systemd(layout: Layout, say: Say) -> None:
+    """Implements the unit's ExecStop. It takes no command lock, whose holder may be waiting for systemd."""
+    workflow.run(RESTART if systemd.is_restarting() else DOWN, Teardown(layout, say))
+
+
+def _record(run: Teardown) -> None:
+    """Records disks that were mounted while the node was running."""
+    with suppress(OSError, SettingsError):  # a node with a full disk must stop, too
+        adoption.adopt(run.layout)
+        if launch.supervisor_pid(run.layout):
+            storage.record_mounts(run.layout)
+
+
+def _stop_unit(run: Teardown) -> None:
+    if systemd.is_in_charge(run.layout):
+        systemd.stop()
+
+
+async def _begin_shutdown(run: Teardown) -> None:
+    await launch.begin_shutdown(run.layout, run.clock)
+
+
+async def _stop_pods(run: Teardown) -> None:
+    """Stops the pods while DNS, Services and the API still work, since preStop hooks may need them."""
+    node, recorded = run.node, status.processes(run.layout.status)
+    await _terminate([process for process in recorded if process.name == "kubelet"])
+    uses_shims = node is None or not (
+        node.container_runtime == "docker" or "kubelet.container-runtime-endpoint" in node.extra_config
+    )
+    if not (containers.shims_of(run.layout) if uses_shims else mounts.of_components(run.layout)):
+        return
+    node = node or ClusterSettings(node_name="", role="worker")
+    if await containers.stop_pods(node, run.layout, run.max_grace, run.clock, run.say):
+        run.say("pods are stopped")
+    else:
+        run.say("warning: not all pods could be stopped gracefully; their containers are killed")
+
+
+async def _stop_components(run: Teardown) -> None:
+    """Stops the supervisor, and the components that a killed supervisor has left."""
+    await launch.stop_supervisor(run.layout)
+    if (current := status.read(run.layout.status)) is None:
+        return
+    await _terminate([p for p in current.processes if not any(p.name in group for group in STOP_LAST)])
+    for group in STOP_LAST:
+        await _terminate([process for process in current.processes if process.name in group])
+    for process in current.processes:
         if status.is_running(process.pid, process.argv):
-            asyncio.run(end_foreign(process.pid, PATIENCE_SECONDS))
+            raise SettingsError(f"{process.name} (PID {process.pid}) does not exit; check its disk with `dmesg`")
+        if process.state != "stopped":
+            process.pid, process.state, process.since = 0, "stopped", run.clock.now()
+    with suppress(OSError):
+        status.note(run.layout.status, current)
+    shutil.rmtree(run.layout.sandboxes, ignore_errors=True)  # they hold copies of keys
+    run.say("components are stopped")
+
+
+async def _terminate(processes: list[status.ProcessStatus]) -> None:
+    running = [process.pid for process in processes if status.is_running(process.pid, process.argv)]
+    await asyncio.gather(*(end_foreign(pid, EXIT_TIMEOUT_SECONDS) for pid in running))
 
 
 def end_http_proxy(layout: Layout) -> None:
-    """kube_proxy leaves HAProxy running, since it may only be restarted itself."""
+    """Stops HAProxy, which kube-proxy leaves running so that its own restarts interrupt no connections."""
     if pid := http_proxy_pid(layout.http_proxy):
-        asyncio.run(end_foreign(pid, PATIENCE_SECONDS))
+        asyncio.run(end_foreign(pid, EXIT_TIMEOUT_SECONDS))
 
 
-def end_containers(layout: Layout, grace_seconds: float) -> None:
-    """Ends the shims of our containerd with their containers, then removes the mounts below our folders.
-
-    Databases and others that handle SIGTERM get so much time to end by themselves.
-    """
-    shims = shims_of(layout)
-    if grace_seconds:
-        ask_to_end([pid for shim in shims for pid in children(shim)], grace_seconds)
-    for shim in shims:
-        group = [*_descendants(shim), shim]
-        for pid in group:
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGKILL)
-        _wait_gone(group)
-    remove_cgroups(layout)
-    remove_host_ports()
-    # Another node answers for these now.
-    for v6 in (False, True):
-        HeldAddresses(v6).reconcile(())
-    fallback_address.settle()
-    unmount_below(layout.run)
-    unmount_below(layout.state)
+async def _clean_up_containers(run: Teardown) -> None:
+    if (node := run.node) and node.container_runtime == "docker":
+        deleting = node_state.load(run.layout).stage == "deleting"
+        try:
+            await end_docker_containers(node.docker_socket, str(run.layout.shim), 0, remove=deleting)
+        except RpcError as error:
+            run.say(f"warning: the pods' containers remain in Docker: {error.message}")
+    await containers.kill_remaining(run.layout)
+    containers.remove_cgroups(run.layout)
 
 
-def remove_cgroups(layout: Layout, root: Path = CGROUPS) -> None:
-    """Removes the cgroups of our pods, by their ids, after their containers have ended. Non-empty ones stay."""
-    pods = [folder.name for folder in (layout.kubelet / "pods").glob("*")]
-    tops = [top for above in ("", "*/", "*/*/") for top in root.glob(f"{above}kubepods")]  # controller, --cgroup-root
-    for parent in [parent for top in tops for parent in (top, *top.glob("*"))]:
-        for pod in pods:
-            for folder, _, _ in os.walk(parent / f"pod{pod}", topdown=False):
-                with contextlib.suppress(OSError):
-                    os.rmdir(folder)
+def _is_superseded(layout: Layout) -> bool:
+    """Returns whether another node runs on this host. This one may be its copy, with the same name and credentials."""
+    is_running = any(status.is_running(process.pid, process.argv) for process in status.processes(layout.status))
+    return not is_running and network.is_used_by_another_node()
 
 
-def shims_of(layout: Layout) -> list[int]:
-    marks = {str(layout.containerd_state), str(layout.containerd_socket)}
-    lines = ((int(name), status.command_line(int(name))) for name in os.listdir("/proc") if name.isdigit())
-    return [pid for pid, words in lines if marks.intersection(words) and "containerd-shim" in words[0]]
+async def _leave_etcd(run: Teardown) -> None:
+    if _is_superseded(run.layout):
+        run.say("another node is running on this host: its network, etcd member and kubeconfig context stay")
+        return
+    if (node := run.node) and (outcome := await control_plane_join.leave(node, run.layout)):
+        run.has_left = True
+        run.say(outcome)
 
 
-def ask_to_end(pids: Sequence[int], seconds: float) -> None:
-    """SIGTERM only to those that handle it: the first process of a container ignores it otherwise."""
-    asked = [pid for pid in pids if _handles_sigterm(pid)]
-    for pid in asked:
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGTERM)
-    _wait_gone(asked, seconds)
+def _mark_deleting(run: Teardown) -> None:
+    """Keeps `skiff up` from starting on what an interrupted deletion has left."""
+    if run.layout.settings.exists():
+        with suppress(OSError):  # deleting is also a way out of a full disk
+            node_state.update(run.layout, stage="deleting")
 
 
-def _handles_sigterm(pid: int) -> bool:
-    with contextlib.suppress(OSError):
-        for line in Path(f"/proc/{pid}/status").read_text().splitlines():
-            if line.startswith("SigCgt:"):
-                return bool(int(line.split()[1], 16) >> (signal.SIGTERM - 1) & 1)
-    return False
+async def _delete_node_object(run: Teardown) -> None:
+    if run.has_left and (node := run.node):
+        await control_plane_join.forget_node(node, run.layout)
 
 
-def _descendants(pid: int) -> list[int]:
-    return [each for child in children(pid) for each in (child, *_descendants(child))]
-
-
-def _wait_gone(pids: Sequence[int], seconds: float = PATIENCE_SECONDS) -> None:
-    async def wait() -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await asyncio.gather(*map(wait_for_foreign, pids))
-
-    asyncio.run(wait())
-
-
-def unmount_below(folder: Path) -> None:
-    """Deepest first; busy mounts are detached. The folder may be reached through a link."""
-    mounts = mount_table.points_below(os.path.realpath(folder), mount_table.read())
-    for point in sorted(mounts, key=len, reverse=True):
-        subprocess.run(["umount", "-l", point], check=False, capture_output=True)
-
-
-def remove_network() -> None:
-    """Removes the bridge, our nftables tables, routes and rules; all are created again when needed."""
-    subprocess.run(["ip", "link", "delete", BRIDGE], check=False, capture_output=True)
-    for family, name in TABLES:
-        subprocess.run(["nft", "delete", "table", family, name], check=False, capture_output=True)
-    for version in ("-4", "-6"):
-        subprocess.run(["ip", version, "route", "flush", "proto", str(PROTOCOL)], check=False, capture_output=True)
-    for rule in _rules("filter", "FORWARD"):
-        if COMMENT in rule:
-            _iptables("filter", "-D", *rule)
-
-
-def remove_host_ports() -> None:
-    """Removes CNI's rules for host ports of ended pods, which would redirect those ports to nowhere."""
-    for rule in _rules("nat", "CNI-HOSTPORT-DNAT"):
-        if any(word.startswith(f'dnat name: "{NETWORK}"') for word in rule):
-            of_pod = rule[-1]
-            _iptables("nat", "-D", *rule)
-            _iptables("nat", "-F", of_pod)
-            _iptables("nat", "-X", of_pod)
-
-
-def _rules(table: str, chain: str) -> list[list[str]]:
-    """Each rule as arguments for `iptables -D`; empty if the chain does not exist."""
-    listed = _iptables(table, "-S", chain).splitlines()
-    return [shlex.split(line)[1:] for line in listed if line.startswith("-A")]
-
-
-def _iptables(table: str, *words: str) -> str:
-    """The command's output, "" if it fails or is not installed: such a host has no rules to remove."""
-    command = ["iptables", "-w", "-t", table, *words]
+def _remove_unit(run: Teardown) -> None:
     try:
-        return subprocess.run(command, check=False, capture_output=True, text=True).stdout
-    except FileNotFoundError:
-        return ""
+        systemd.uninstall(run.layout)
+    except (SettingsError, OSError) as error:
+        run.say(f"warning: {systemd.UNIT} remains: {error}")
+
+
+def _remove_context(run: Teardown) -> None:
+    if _is_superseded(run.layout):
+        return
+    with suppress(KubeConfigError):  # the file is deleted next, whatever it contains
+        ours = user_kubeconfig.read(run.layout.admin_kubeconfig)
+        for path, existing in user_kubeconfig.with_context(os.environ, ours):
+            user_kubeconfig.write(path, user_kubeconfig.remove_context(existing, user_kubeconfig.CONTEXT))
+
+
+def _remove_files(run: Teardown) -> None:
+    layout = run.layout
+    with suppress(SettingsError):
+        for point in storage.missing_mounts(layout):
+            run.say(f"{point} is not mounted, so the data on that disk are not deleted")
+    for kept in removal.remove(layout):
+        run.say(f"{kept} stays mounted, with all files that are not skiff's")
+    record.remove(layout)
+    with suppress(OSError):
+        layout.state.rmdir()
+    run.say("this node is deleted")
+    if layout.state.exists() and any(layout.state.iterdir()):
+        run.say(f"other files in {layout.state} stay")
+
+
+#: `systemctl restart skiff`: pods and HAProxy keep running.
+RESTART = [Phase("begin-shutdown", _begin_shutdown), Phase("components", _stop_components)]
+
+DOWN: list[Phase[Teardown]] = [
+    Phase("record", _record),
+    Phase("begin-shutdown", _begin_shutdown),
+    Phase("pods", _stop_pods),
+    Phase("unit", _stop_unit),
+    Phase("components", _stop_components),
+    Phase("ingress-proxy", lambda run: end_http_proxy(run.layout)),
+    Phase("containers", _clean_up_containers),
+    Phase("addresses", lambda run: network.release(run.layout)),
+    Phase("mounts", lambda run: mounts.unmount(run.layout)),
+]
+
+DELETE: list[Phase[Teardown]] = [
+    Phase("record", _record),
+    Phase("leave-etcd", _leave_etcd),
+    Phase("mark-deleting", _mark_deleting),
+    *DOWN,
+    Phase("node-object", _delete_node_object),
+    Phase("remove-unit", _remove_unit),
+    Phase("kubeconfig-context", _remove_context),
+    Phase("network", lambda run: network.remove(run.layout)),
+    Phase("files", _remove_files),
+]

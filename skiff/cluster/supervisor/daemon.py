@@ -14,6 +14,7 @@ import signal
 import sys
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from subprocess import DEVNULL
 
@@ -27,7 +28,7 @@ from component_base.tasks import keep_up, spawn
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import DEFAULT_STATE, Layout
-from skiff.cluster.host import shared_mounts, systemd
+from skiff.cluster.host import shared_mounts, storage, systemd
 from skiff.cluster.host.probe import Prober
 from skiff.cluster.sandbox.manager import SandboxManager, is_sandboxed
 from skiff.cluster.supervisor import launch, log_rotation, periodic_tasks, status
@@ -55,8 +56,13 @@ class Supervisor:
         clock: Clock,
         prober: Prober,
         held_back: Collection[str] = (),
+        guard: Callable[[str], None] | None = None,
     ) -> None:
-        """`held_back` names the components that an upgrade has not reached yet."""
+        """`held_back` names the components that an upgrade has not reached yet.
+
+        `guard` is called with a component's name before each start, and prevents it by raising SettingsError.
+        """
+        self._guard = guard
         self._held_back = held_back
         self._sandboxes = SandboxManager(layout, clock)
         self._children: dict[str, asyncio.subprocess.Process] = {}
@@ -107,6 +113,11 @@ class Supervisor:
     def stop(self) -> None:
         self._stopping.set()
 
+    def release_kubelet(self) -> None:
+        """Stops restarting the kubelet, so that `skiff down` can stop it and its pods while the rest still runs."""
+        self.status.shutting_down = True
+        self._publish()
+
     async def hand_over(self, become_next: Callable[[], None]) -> None:
         """Calls `become_next` at a moment when the status file names every service that runs."""
         while self._unrecorded:
@@ -122,6 +133,8 @@ class Supervisor:
         state = self._by_name[process.name]
         while True:
             await asyncio.gather(*(self._ready[name].wait() for name in process.needs if name in self._ready))
+            if self._is_released(process):
+                return
             began, written = self._clock.monotonic(), launch.size(self._layout.log_of(process.name))
             self._unrecorded += 1
             try:
@@ -130,7 +143,8 @@ class Supervisor:
                 if state.pid != pid:
                     state.pid, state.argv = pid, list(process.argv)
                     self._set(state, "starting")
-            except OSError as error:
+            except (OSError, settings.SettingsError) as error:
+                log.error("cannot start %s: %s", process.name, error)
                 state.last_exit = f"could not start: {error}"
                 self._set(state, "backoff")
                 failures += 1
@@ -145,6 +159,9 @@ class Supervisor:
                 probing.cancel()
                 await asyncio.wait([probing])  # unlike `await probing`, it tells our own cancellation from the probe's
             self._ready[process.name].clear()
+            if self._is_released(process):
+                self._set(state, "stopped")
+                return
             if reason.startswith("exited with code "):
                 with contextlib.suppress(OSError):
                     said = launch.last_words(self._layout.log_of(process.name), written)
@@ -160,6 +177,9 @@ class Supervisor:
         lacks_sandbox = is_sandboxed(process) and not running.uid and process.name not in self._held_back
         return status.is_running(running.pid, list(process.argv)) and not lacks_sandbox
 
+    def _is_released(self, process: Process) -> bool:
+        return self.status.shutting_down and process.name == "kubelet"
+
     async def _start(self, process: Process) -> tuple[int, asyncio.Future[str]]:
         earlier = self._adoptable.pop(process.name, None)
         if earlier is not None and self._can_adopt(earlier, process):
@@ -170,6 +190,8 @@ class Supervisor:
             return earlier.pid, wait_for_foreign(earlier.pid, reap=True)
         if earlier is not None and status.is_running(earlier.pid, earlier.argv):
             await end_foreign(earlier.pid, process.stop_seconds, reap=True)
+        if self._guard is not None:
+            await asyncio.to_thread(self._guard, process.name)
         path = self._layout.log_of(process.name)
         path.parent.mkdir(parents=True, exist_ok=True)  # people delete old logs with their folder
         command, variables, uid = await self._sandboxes.prepare(process)
@@ -287,8 +309,10 @@ async def supervise(layout: Layout, finish: bool) -> None:
         held = {}
     processes = [replace(one, argv=tuple(held.get(one.name, one.argv))) for one in plan.processes(wanted, layout)]
     if any(process.name == "kubelet" for process in processes):
-        await asyncio.to_thread(shared_mounts.share, layout.kubelet)
-    supervisor = Supervisor(processes, layout, clock, Prober(), held.keys())
+        await asyncio.to_thread(shared_mounts.share, layout)
+    supervisor = Supervisor(
+        processes, layout, clock, Prober(), held.keys(), partial(storage.before_start, wanted, layout)
+    )
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, supervisor.stop)
@@ -297,7 +321,13 @@ async def supervise(layout: Layout, finish: bool) -> None:
     def succeed() -> None:
         chores.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
 
+    def begin_shutdown() -> None:
+        for chore in chores:
+            chore.cancel()
+        chores.append(spawn(supervisor.hand_over(supervisor.release_kubelet), "release the kubelet"))
+
     loop.add_signal_handler(signal.SIGHUP, succeed)
+    loop.add_signal_handler(signal.SIGUSR1, begin_shutdown)
     layout.supervisor_pid.write_text(f"{os.getpid()}\n")
     try:
         await supervisor.run()

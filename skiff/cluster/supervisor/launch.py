@@ -8,12 +8,14 @@ import signal
 import subprocess
 import sys
 from collections.abc import AsyncIterator, Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 from subprocess import DEVNULL
 from typing import NoReturn
 
 from component_base.clock import Clock
 from component_base.logs import one_line
+from component_base.processes import children, end_foreign
 from skiff.cluster.config.plan import Process
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import preflight, systemd
@@ -21,6 +23,8 @@ from skiff.cluster.supervisor import status
 
 LOOK_SECONDS = 0.1
 BEGIN_SECONDS = 60.0
+EXIT_TIMEOUT_SECONDS = 60.0
+ACKNOWLEDGE_SECONDS = 10.0
 FINISH = "--finish"
 #: An error that a service has logged, or the sentence with which it refuses to start.
 _ERROR = re.compile(r"(\S+Z (ERROR|CRITICAL) +\S+|\w+:) (?!ready on )(?P<text>.*)")
@@ -52,7 +56,7 @@ def start_supervisor(layout: Layout) -> None:
     if systemd.systemd_runs() and systemd.is_installed(layout):
         systemd.start(wait=False)
     else:
-        _start_apart(layout, supervisor_command(layout))
+        start_detached(layout, supervisor_command(layout))
 
 
 def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
@@ -67,16 +71,16 @@ def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
     os.execv(command[0], command)
 
 
-def _start_apart(layout: Layout, command: Sequence[str]) -> None:
-    """In a session of its own, so that it continues after the shell has closed."""
-    log = layout.log_of("supervisor")
+def start_detached(layout: Layout, command: Sequence[str], name: str = "supervisor") -> int:
+    """Starts a process in its own session, so that it outlives the shell. Returns its PID; `name` selects its log."""
+    log = layout.log_of(name)
     # Images and shells often disable Python's cache of compiled files; without it each service would compile everything
     # at each start.
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     with log.open("ab") as output:
-        subprocess.Popen(
+        return subprocess.Popen(
             command, stdin=DEVNULL, stdout=output, stderr=output, start_new_session=True, cwd="/", env=environment
-        )
+        ).pid
 
 
 async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str] = (), seconds: float = 0.0) -> None:
@@ -94,7 +98,7 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
         status.note(layout.next_supervisor, following)
         os.kill(pid, signal.SIGHUP)
     else:
-        _start_apart(layout, following)
+        start_detached(layout, following)
     while (found := status.read(layout.status)) is None or (before is not None and found.started == before.started):
         if clock.monotonic() >= end:
             raise SettingsError("no new supervisor has begun in time; `skiff logs supervisor` shows why")
@@ -169,16 +173,51 @@ async def follow(layout: Layout, clock: Clock, seconds: float) -> AsyncIterator[
     raise TimeoutError
 
 
-async def stop_supervisor(layout: Layout, clock: Clock, seconds: float = 60.0) -> bool:
-    """Asks the supervisor to stop everything; True if it has ended."""
-    pid, end = supervisor_pid(layout), clock.monotonic() + seconds
-    if pid:
-        os.kill(pid, signal.SIGTERM)
-    while pid and _is_supervisor(pid, layout):
-        if clock.monotonic() >= end:
-            return False
-        await clock.sleep(LOOK_SECONDS)
-    return True
+async def begin_shutdown(layout: Layout, clock: Clock) -> None:
+    """Makes the supervisor give up the kubelet and its periodic tasks, and ends the commands that those have started.
+
+    A supervisor of an earlier version exits on this signal, which leaves its components running, too.
+    """
+    for pid in _find_supervisors(layout):
+        commands = _commands_of(pid)
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGUSR1)
+        deadline = clock.monotonic() + ACKNOWLEDGE_SECONDS  # with a full disk, it cannot write its status
+        while _is_supervisor(pid, layout) and not is_shutting_down(layout) and clock.monotonic() < deadline:
+            await clock.sleep(LOOK_SECONDS)
+        await asyncio.gather(*(end_foreign(child, ACKNOWLEDGE_SECONDS) for child in {*commands, *_commands_of(pid)}))
+
+
+def is_shutting_down(layout: Layout) -> bool:
+    current = status.read(layout.status)
+    return current is not None and current.shutting_down
+
+
+async def stop_supervisor(layout: Layout) -> None:
+    """Has the supervisor stop all components, and waits until it has exited."""
+    for pid in _find_supervisors(layout):
+        await end_foreign(pid, EXIT_TIMEOUT_SECONDS)
+
+
+def _find_supervisors(layout: Layout) -> list[int]:
+    """Searches by command line, since the PID file may be lost or not written yet."""
+    own = supervisor_command(layout)[1:]
+    return status.find(lambda argv: argv[1:] in (own, [*own, FINISH]))
+
+
+def _commands_of(supervisor: int) -> list[int]:
+    return [child for child in children(supervisor) if status.command_line(child)[1:3] == ["-m", "skiff"]]
+
+
+def is_supervised(layout: Layout) -> bool:
+    """Returns whether the supervisor has started this process."""
+    return _is_supervisor(os.getppid(), layout)
+
+
+def is_installation_gone(layout: Layout) -> bool:
+    """Returns whether the running supervisor's Python no longer exists, so that it cannot restart components."""
+    pid = supervisor_pid(layout)
+    return _is_supervisor(pid, layout) and not all(map(os.path.exists, status.command_line(pid)[:1]))
 
 
 def size(path: Path) -> int:

@@ -1,6 +1,8 @@
 """The supervisor's report on its processes, for other commands: one small JSON file, replaced atomically."""
 
 import os
+from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Literal
 
@@ -29,6 +31,8 @@ class ClusterStatus(msgspec.Struct, kw_only=True):
     supervisor_pid: int
     started: float
     processes: list[ProcessStatus]
+    #: `skiff down` has begun: this supervisor runs no periodic tasks and does not restart the kubelet.
+    shutting_down: bool = False
 
     @property
     def all_ready(self) -> bool:
@@ -71,3 +75,13 @@ def command_line(pid: int) -> list[str]:
         return []
     words = os.fsdecode(text).split("\0") if text else []
     return words[4:] if words[1:3] == ["-m", LAUNCHER] else words
+
+
+def find(matches: Callable[[list[str]], bool]) -> list[int]:
+    """Returns the PIDs whose command line matches. Skips other PID namespaces: nodes in containers use our paths."""
+    found = []
+    for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
+        with suppress(OSError):
+            if matches(command_line(pid)) and os.path.samefile(f"/proc/{pid}/ns/pid", "/proc/self/ns/pid"):
+                found.append(pid)
+    return found

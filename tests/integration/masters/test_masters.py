@@ -69,6 +69,22 @@ def test_backups_are_made_from_time_to_time_and_no_service_notices(masters: list
     assert ((second.folder / "run" / "supervisor.pid").read_text(), second.pids()) == before
 
 
+def test_the_first_node_never_creates_a_second_cluster_and_join_replaces_its_member(masters: list[Host]) -> None:
+    first, second, _ = masters
+    before = cluster_settings(second)
+    first.skiff("down")
+    shutil.rmtree(first.folder / "etcd")
+    assert "`skiff join --control-plane`" in first.skiff("up", "--no-kubeconfig", check=False).stderr
+    assert not (first.folder / "etcd").exists()
+    join = second.skiff("token", "create", "--control-plane").stdout.split()[1:]
+    assert "added an etcd learner" in first.skiff(*join).stdout
+    assert "members: 3" in first.skiff("status").stdout
+    assert cluster_settings(first) == before
+    pids = first.pids()
+    first.skiff(*join)
+    assert first.pids() == pids, "an active member is left alone"
+
+
 def test_all_return_at_other_addresses(masters: list[Host]) -> None:
     """Each finds nobody where the others were."""
     before = cluster_settings(masters[0])

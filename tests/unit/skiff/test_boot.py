@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 import shutil
 import socket
 import subprocess
+import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
+from skiff.cluster import workflow
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import systemd
+from skiff.cluster.phases import teardown
 
 
 @pytest.mark.skipif(shutil.which("systemd-analyze") is None, reason="systemd-analyze is not installed")
@@ -44,3 +50,39 @@ def test_systemd_hears_that_the_cluster_is_ready(tmp_path: Path, monkeypatch: py
         systemd.notify("READY=1")
         assert listener.recv(100) == b"READY=1"
     systemd.notify("READY=1")  # systemd has gone: no error
+
+
+def test_the_unit_waits_for_the_data_disks(tmp_path: Path) -> None:
+    layout = Layout.of(tmp_path / "my state")
+    (line,) = re.findall("^RequiresMountsFor=(.*)", systemd.text(layout), re.MULTILINE)
+    assert {str(layout.etcd), str(layout.kubelet / "node-folders")} <= set(shlex.split(line))
+
+
+@pytest.mark.parametrize(("python", "code"), [(sys.executable, 0), ("/moved/bin/python", 1), ("/bin/false", 1)])
+def test_the_unit_explains_a_broken_python(python: str, code: int, tmp_path: Path) -> None:
+    (line,) = re.findall("^ExecStartPre=(.*)", systemd.text(Layout.of(tmp_path), python), re.MULTILINE)
+    done = subprocess.run(shlex.split(line.replace("$$", "$")), capture_output=True, text=True, check=False)
+    assert (done.returncode, "sudo make up" in done.stdout) == (code, code == 1)
+
+
+@pytest.mark.parametrize(("python", "changes"), [(sys.executable, True), ("/mo ved/python", True), ("/bin/sh", False)])
+def test_an_outdated_unit_is_rewritten_unless_another_installation_owns_it(
+    python: str, changes: bool, tmp_path: Path
+) -> None:
+    layout, unit = Layout.of(tmp_path / "state"), tmp_path / systemd.UNIT
+    unit.write_text(systemd.text(layout, python).replace("RequiresMountsFor", "#"))
+    assert systemd.refresh(layout, tmp_path) == changes
+    assert (unit.read_text() == systemd.text(layout)) == changes
+
+
+@pytest.mark.parametrize(
+    ("jobs", "stops_pods"),
+    [("7 skiff.service restart running", False), ("7 skiff.service stop running", True), ("", True)],
+)
+def test_only_a_restart_of_the_unit_leaves_pods_running(
+    jobs: str, stops_pods: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(systemd, "_query", lambda *_: jobs)
+    monkeypatch.setattr(workflow, "run", run := Mock())
+    teardown.stop_for_systemd(Layout.of(tmp_path), print)
+    assert ("pods" in [phase.name for phase in run.call_args.args[0]]) == stops_pods

@@ -38,7 +38,7 @@ def test_services_get_the_new_certificates_although_the_apiserver_does_not_answe
     user_kubeconfig.write(context, {**admin, "contexts": chosen, "current-context": "work"})
     reads = f"--kubeconfig={layout.kubeconfigs / 'scheduler.conf'}"
     argv = [sys.executable, "-c", "import time; time.sleep(300)", reads]
-    monkeypatch.setattr(launch, "supervisor_pid", lambda _: 1)
+    monkeypatch.setattr(launch, "supervisor_pid", lambda _: 2**22 + 1)  # no process can have it
     with subprocess.Popen(argv) as scheduler:
         try:
             process = status.ProcessStatus(name="scheduler", pid=scheduler.pid, argv=argv)

@@ -16,7 +16,7 @@ from kubeclient.kubeconfig import document
 from skiff.cluster.addons import manifests
 from skiff.cluster.config import plan, settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories
+from skiff.cluster.host import directories, removal
 from skiff.cluster.pki import certificates, encryption
 from skiff.commands.up import check_extra_flags, extra_flags, kept_history, say_what_next
 from tests.manual_clock import ManualClock
@@ -334,7 +334,7 @@ def test_collectors_find_logs_where_kubernetes_has_them_unless_another_kubelet_d
     directories.prepare(wanted(), layout)
     assert (logs / "containers").samefile(logs / "skiff" / "containers")
     assert not (logs / "pods").is_symlink()
-    directories.remove(layout)
+    removal.remove(layout)
     assert [one.name for one in logs.iterdir()] == ["pods"]
 
 

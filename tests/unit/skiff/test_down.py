@@ -18,9 +18,8 @@ from kubeclient.rest import RestClient
 from skiff.__main__ import root
 from skiff.cluster.config import settings, user_kubeconfig
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.host import directories
+from skiff.cluster.host import network, removal, storage
 from skiff.cluster.membership import control_plane_join, versions
-from skiff.cluster.phases import teardown
 from skiff.cluster.pki import certificates
 from skiff.commands.down import belongings
 
@@ -72,16 +71,17 @@ def test_a_deletion_that_had_to_be_repeated_leaves_no_context(
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(os, "chown", Mock())
     monkeypatch.setattr(control_plane_join, "leave", AsyncMock(return_value=""))
-    for name in ("end_services", "end_containers", "remove_network"):
-        monkeypatch.setattr(teardown, name, Mock())
+    monkeypatch.setattr(network, "is_used_by_another_node", lambda: False)
     certificates.ensure(settings.of(layout), layout, SystemClock())
     theirs = tmp_path / "config"
     theirs.write_bytes(layout.admin_kubeconfig.read_bytes())
     monkeypatch.setenv("KUBECONFIG", str(theirs))
     remove, command = shutil.rmtree, ["delete", "--yes", f"--state-dir={layout.state}"]
     with monkeypatch.context() as busy:
-        busy.setattr(shutil, "rmtree", lambda path, **_: None if path == layout.kubelet else remove(path))
-        assert "still mounted" in CliRunner().invoke(root, command).output
+        busy.setattr(removal, "remove_tree", lambda path: None if path == layout.kubelet else remove(path))
+        assert "could not delete" in CliRunner().invoke(root, command).output
+    with pytest.raises(settings.SettingsError, match="deletion of this node was interrupted"):
+        storage.check(layout)
     assert CliRunner().invoke(root, command).exit_code == 0
     assert (user_kubeconfig.read(theirs) or {})["contexts"] == []
 
@@ -99,8 +99,7 @@ def test_a_master_whose_store_is_outside_takes_its_node_and_its_version_along(
         certificates.ensure(wanted, layout, SystemClock())
     monkeypatch.setenv("KUBECONFIG", str(layout.state / "config"))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
-    for name in ("end_services", "end_containers", "remove_network"):
-        monkeypatch.setattr(teardown, name, Mock())
+    monkeypatch.setattr(network, "is_used_by_another_node", lambda: False)
     monkeypatch.setattr(versions, "forget", forget := AsyncMock())
     monkeypatch.setattr(RestClient, "delete", delete := AsyncMock())
     assert CliRunner().invoke(root, ["delete", "--yes", f"--state-dir={layout.state}"]).exit_code == 0
@@ -110,7 +109,7 @@ def test_a_master_whose_store_is_outside_takes_its_node_and_its_version_along(
 
 def test_files_of_others_stay(layout: Layout) -> None:
     (layout.state / "photos").mkdir()
-    assert directories.remove(layout) == []
+    assert removal.remove(layout) == []
     assert [path.name for path in layout.state.iterdir()] == ["photos"]
 
 

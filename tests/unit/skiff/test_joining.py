@@ -11,6 +11,7 @@ import os
 import ssl
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import httpx
 import msgspec
@@ -30,11 +31,10 @@ from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, Settin
 from skiff.cluster.host import preflight
 from skiff.cluster.membership import control_plane_join, token_discovery
 from skiff.cluster.membership.token_discovery import Invitation
+from skiff.cluster.phases import join
 from skiff.cluster.pki import certificates, worker_certificates
 from skiff.cluster.pki.shared_keys import SharedKeys
 from skiff.cluster.supervisor import launch
-from skiff.commands import join
-from skiff.commands.conventions import Progress
 from tests.manual_clock import ManualClock
 from tests.quick_clock import QuickClock
 
@@ -283,18 +283,16 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
     pem = layout.kubelet / "pki" / certificate_files.CLIENT
     certificate_files.write(pem, CertificateAuthority.create("old", clock=ManualClock(0)).issue("system:node:w"))
 
-    async def new_identity(*_: object) -> ClusterSettings:
-        return worker
-
     def restart_readers(_: Layout, files: tuple[str, ...]) -> list[str]:
         asyncio.get_running_loop().call_later(0.05, certificate_files.write, pem, authority.issue("system:node:w"))
         return list(files)
 
-    monkeypatch.setattr(join, "_new_identity", new_identity)
+    monkeypatch.setattr(join, "discover", AsyncMock())
+    monkeypatch.setattr(join, "_request_certificates", AsyncMock())
     monkeypatch.setattr(launch, "restart_readers", restart_readers)
     monkeypatch.setattr(preflight, "need_tools", lambda _: None)
-    wish = join.JoinOptions((SERVER, TOKEN, invited(authority).ca_hash), None, None, "", True)
-    assert await join.joined(layout, wish, clock, Progress(clock)) == worker
+    wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
+    assert await asyncio.to_thread(join.join_node, layout, wish, clock, print) == worker
     assert not worker_certificates.identity_has_ended(layout, clock)
 
 
@@ -307,6 +305,6 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     settings.save(layout.settings, ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER))
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(preflight, "need_tools", lambda _: None)
-    wish = join.JoinOptions((SERVER, TOKEN, invited(authority).ca_hash), None, None, "", True)
+    wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
     with pytest.raises(SettingsError, match="--ca-hash: this host belongs to another cluster"):
-        await join.joined(layout, wish, clock, Progress(clock))
+        await asyncio.to_thread(join.join_node, layout, wish, clock, print)

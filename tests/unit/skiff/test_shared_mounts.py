@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from component_base import mount_table
+from skiff.cluster.config.settings import Layout
 from skiff.cluster.host.shared_mounts import commands, share
 
 PRIVATE = "1 0 8:1 / / rw - ext4 x rw\n"
@@ -27,7 +28,7 @@ def test_the_folder_is_shared_when_its_mount_is_not(mounts: str, count: int) -> 
 def test_a_second_start_does_not_cover_the_volumes_of_pods(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "disk").mkdir()
     (tmp_path / "state").symlink_to("disk")
-    done = f"2 1 8:1 /k {tmp_path.resolve()}/disk rw shared:2 - ext4 x rw\n"
+    done = f"2 1 8:1 /k {tmp_path.resolve()}/disk/kubelet rw shared:2 - ext4 x rw\n"
     monkeypatch.setattr(mount_table, "read", lambda: PRIVATE + done)
     monkeypatch.setattr(subprocess, "run", lambda command, **_: pytest.fail(" ".join(command)))
-    share(tmp_path / "state")
+    share(Layout.of(tmp_path / "state"))

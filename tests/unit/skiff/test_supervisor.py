@@ -29,6 +29,8 @@ from tests.quick_clock import QuickClock
 from tests.waiting import until
 
 SLEEP = (sys.executable, "-c", "import time; time.sleep(300)")
+#: Above the kernel's limit, so that a signal to it reaches no process.
+NO_SUCH_PID = 2**22 + 1
 
 
 class AlwaysReady:
@@ -137,7 +139,7 @@ async def test_a_new_supervisor_starts_again_what_is_to_have_other_flags(layout:
 
 
 def test_what_has_failed_or_read_an_older_file_starts_again(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(launch, "supervisor_pid", lambda layout: 1)
+    monkeypatch.setattr(launch, "supervisor_pid", lambda layout: NO_SUCH_PID)
     (file := layout.state / "scheduler.yaml").write_text("kind: KubeSchedulerConfiguration")
     wanted: list[tuple[str, str, status.State, float]] = [
         ("old", "config", "ready", -9),
@@ -162,15 +164,14 @@ async def test_a_supervisor_that_completes_the_start_stays(
     failed = status.ProcessStatus(name="kubelet", state="backoff")
     replace, nothing = AsyncMock(), AsyncMock(return_value=[])
     for module, name, value in (
-        (launch, "supervisor_pid", lambda _: 1),
+        (launch, "supervisor_pid", lambda _: NO_SUCH_PID),
         (launch, "changed", lambda *_: []),
         (launch, "stale", lambda _: [failed]),
         (launch, "replace_supervisor", replace),
         (startup, "prepare", nothing),
-        (startup, "_complete_master", nothing),
     ):
         monkeypatch.setattr(module, name, value)
-    await startup.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, wait)
+    await start(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, wait)
     assert replace.await_count == wait
 
 
@@ -180,19 +181,18 @@ async def test_the_kubelet_of_a_node_that_was_deleted_starts_again(
     """Only then does it register the Node."""
     there, nothing, restart = AsyncMock(), AsyncMock(return_value=[]), Mock()
     for module, name, value in (
-        (launch, "supervisor_pid", lambda _: 1),
+        (launch, "supervisor_pid", lambda _: NO_SUCH_PID),
         (launch, "changed", lambda *_: []),
         (launch, "restart_readers", restart),
         (KubeConfig, "load", lambda _: KubeConfig("https://192.0.2.1")),
         (RestClient, "find", there),
         (startup, "prepare", nothing),
-        (startup, "_complete_worker", nothing),
     ):
         monkeypatch.setattr(module, name, value)
     wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1", role="worker")
     for there.return_value, read in (({}, []), (None, ["kubelet.conf"])):
         nothing.return_value = []
-        await startup.bring_up(wanted, layout, QuickClock(), print, wait=True)
+        await start(wanted, layout, wait=True)
         restart.assert_called_with(layout, read)
 
 
@@ -273,13 +273,13 @@ async def test_a_supervisor_whose_python_is_gone_is_not_waited_for(layout: Layou
 async def test_a_slow_start_is_followed_as_long_as_services_become_ready(
     layout: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(launch, "supervisor_pid", lambda _: 1)
+    monkeypatch.setattr(launch, "supervisor_pid", lambda _: NO_SUCH_PID)
     names, clock = "abcde", QuickClock()
     seen = []
 
     def ready(count: int) -> None:
         processes = [status.ProcessStatus(name=n, state="ready" if n in names[:count] else "starting") for n in names]
-        status.note(layout.status, status.ClusterStatus(supervisor_pid=1, started=0, processes=processes))
+        status.note(layout.status, status.ClusterStatus(supervisor_pid=NO_SUCH_PID, started=0, processes=processes))
 
     ready(0)
     async for process in launch.follow(layout, clock, 100):
@@ -343,8 +343,7 @@ async def test_a_start_does_not_keep_the_command_lines_of_an_interrupted_command
     monkeypatch.setattr(launch, "start_supervisor", lambda _: found.append(layout.held_back.read_text()))
     monkeypatch.setattr(launch, "taken_ports", lambda _: None)
     monkeypatch.setattr(startup, "prepare", nothing)
-    monkeypatch.setattr(startup, "_complete_master", nothing)
-    await startup.bring_up(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, QuickClock(), print, True)
+    await start(ClusterSettings(node_name="a", node_ip="192.0.2.1"), layout, True)
     assert found == ["{}"]
 
 
@@ -394,17 +393,16 @@ async def test_services_get_their_new_certificates_also_after_an_interrupted_sta
     (layout.kubeconfigs / "scheduler.conf").touch()
     restart = Mock(side_effect=[InterruptedError, [], []])
     for module, name, value in (
-        (launch, "supervisor_pid", lambda _: 1),
+        (launch, "supervisor_pid", lambda _: NO_SUCH_PID),
         (launch, "changed", lambda *_: []),
         (launch, "restart_readers", restart),
         (startup, "prepare", AsyncMock(side_effect=[["scheduler.conf"], [], []])),
-        (startup, "_complete_master", AsyncMock()),
     ):
         monkeypatch.setattr(module, name, value)
     for _ in range(3):
         with suppress(InterruptedError):
             wanted = ClusterSettings(node_name="a", node_ip="192.0.2.1")
-            await startup.bring_up(wanted, layout, QuickClock(), print, wait=False)
+            await start(wanted, layout, wait=False)
     assert ["scheduler.conf" in one.args[1] for one in restart.call_args_list] == [True, True, False]
 
 
@@ -440,3 +438,26 @@ async def test_the_log_of_a_running_component_is_rotated(layout: Layout, monkeyp
     await task
     backup = log.with_suffix(".log.1").read_text()
     assert (len(backup), backup[-9:], state(layout, "noisy").restarts) == (1000, "999\n1000\n", 0)
+
+
+async def start(node: ClusterSettings, layout: Layout, wait: bool) -> None:
+    run = startup.Start(node, layout, print, wait, QuickClock())
+    await startup.write_files(run)
+    await startup.ensure_supervisor(run)
+
+
+async def test_a_restart_is_guarded_and_a_released_kubelet_stays_stopped(layout: Layout) -> None:
+    guard = Mock()
+    running = supervisor(layout, *(Process(name, ("sleep", "300"), Probe()) for name in ("etcd", "kubelet")))
+    running._guard = guard
+    task = asyncio.ensure_future(running.run())
+    await until(lambda: running.status.all_ready)
+    running.release_kubelet()
+    guard.side_effect = SettingsError("the datastore is missing")
+    for name in ("kubelet", "etcd"):
+        os.kill(state(layout, name).pid, signal.SIGKILL)
+    await until(lambda: "datastore is missing" in state(layout, "etcd").last_exit)
+    await until(lambda: state(layout, "kubelet").state == "stopped")
+    assert state(layout, "etcd").pid == 0
+    running.stop()
+    await task

@@ -10,10 +10,9 @@ from pathlib import Path
 
 import pytest
 
-from component_base import mount_table
 from component_base.processes import birth
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.phases import teardown
+from skiff.cluster.phases import containers, teardown
 
 
 def test_cgroups_of_our_pods_go_and_those_of_others_stay(tmp_path: Path) -> None:
@@ -28,7 +27,7 @@ def test_cgroups_of_our_pods_go_and_those_of_others_stay(tmp_path: Path) -> None
     busy = root / "pids/kubepods/podours/container/process"
     busy.parent.mkdir(parents=True)
     busy.write_text("1")
-    teardown.remove_cgroups(layout, root)
+    containers.remove_cgroups(layout, root)
     assert not any(folder.exists() for folder in gone)
     assert all(folder.exists() for folder in kept)
     assert busy.exists()
@@ -47,25 +46,6 @@ def test_the_proxy_for_ingresses_ends_and_whoever_has_its_old_number_does_not(tm
         process.wait()
 
 
-def test_containers_that_handle_sigterm_end_by_themselves() -> None:
-    """Others do not hear of it: as the first process of a container they would not react, and nobody waits for them."""
-    wait = "print(flush=True)\nwhile True: time.sleep(0.1)"  # a signal just before a sleep is handled after it
-    handles = "signal.signal(signal.SIGTERM, lambda *_: sys.exit(7)); "
-    with (
-        subprocess.Popen(
-            [sys.executable, "-c", f"import signal, sys, time; {handles}{wait}"], stdout=subprocess.PIPE
-        ) as database,
-        subprocess.Popen([sys.executable, "-c", f"import time; {wait}"], stdout=subprocess.PIPE) as other,
-    ):
-        for each in (database, other):
-            assert each.stdout is not None
-            each.stdout.readline()
-        teardown.ask_to_end([database.pid, other.pid], 60)
-        assert database.poll() == 7
-        assert other.poll() is None
-        other.kill()
-
-
 @pytest.fixture
 def network() -> Iterator[list[str]]:
     """Runs commands in a network namespace of its own."""
@@ -77,7 +57,7 @@ def network() -> Iterator[list[str]]:
 
 @pytest.mark.root
 @pytest.mark.skipif(os.geteuid() != 0, reason="networks need root")
-def test_rules_for_our_pods_go_and_those_of_others_stay(network: list[str]) -> None:
+def test_rules_for_our_pods_go_and_those_of_others_stay(network: list[str], tmp_path: Path) -> None:
     def iptables(*words: str) -> str:
         return subprocess.run([*network, "iptables", "-w", *words], check=True, capture_output=True, text=True).stdout
 
@@ -97,20 +77,14 @@ def test_rules_for_our_pods_go_and_those_of_others_stay(network: list[str]) -> N
     before = iptables("-S"), iptables("-t", "nat", "-S")
     python("import asyncio; from kubelet.node import network; asyncio.run(network.allow_forwarding(['10.244.0.0/16']))")
     assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 2
-    python("from skiff.cluster.phases import teardown; teardown.remove_host_ports(); teardown.remove_network()")
+    begin = f"from skiff.cluster.host.network import *; from pathlib import Path; node = Layout.of(Path('{tmp_path}'))"
+    listen = "kubelet = socket.create_server(('0.0.0.0', 10250))"
+    undo = "release(node); remove(node)"
+    python(f"{begin}; {undo}; claim(node); {listen}; {undo}")  # not recorded; then taken over by another node
+    assert iptables("-S", "FORWARD").count("skiff: traffic of pods") == 2
+    assert iptables("-t", "nat", "-S") == before[1]
+    python(f"{begin}; {undo}")
     assert iptables("-S") == before[0]
     assert iptables("-t", "nat", "-S") == "".join(
         line for line in before[1].splitlines(keepends=True) if "skiff" not in line
     )
-
-
-def test_mounts_are_found_if_a_link_leads_to_the_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """They would be emptied when the state is deleted."""
-    (tmp_path / "disk").mkdir()
-    (tmp_path / "state").symlink_to("disk")
-    point = tmp_path.resolve() / "disk/kubelet/pods/a/data"
-    monkeypatch.setattr(mount_table, "read", lambda: f"3 2 8:1 / {point} rw - ext4 x rw\n")
-    commands: list[list[str]] = []
-    monkeypatch.setattr(subprocess, "run", lambda command, **_: commands.append(command))
-    teardown.unmount_below(tmp_path / "state")
-    assert commands == [["umount", "-l", str(point)]]

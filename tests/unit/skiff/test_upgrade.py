@@ -47,7 +47,7 @@ async def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterat
     async for _ in launch.follow(found, SystemClock(), 60):
         pass
     yield found
-    assert await launch.stop_supervisor(found, SystemClock())
+    await launch.stop_supervisor(found)
 
 
 def running(layout: Layout) -> dict[str, tuple[str, int]]:

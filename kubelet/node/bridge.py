@@ -1,0 +1,120 @@
+"""Repairs the pods' bridge after somebody has deleted it, set it down, flushed its addresses or detached its ports.
+
+The CNI plugin sets the bridge up only for a new pod, so running pods would stay Ready and unreachable.
+"""
+
+import asyncio
+import json
+import logging
+import os
+import socket
+import struct
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from ipaddress import ip_address, ip_interface, ip_network
+from pathlib import Path
+from typing import Any
+
+from component_base.programs import run_program
+from kubelet.entry import BRIDGE
+
+log = logging.getLogger(__name__)
+
+# From rtnetlink(7).
+RTM_NEWADDR, RTM_GETADDR, DUMP_REQUEST = 20, 22, 0x301
+IFA_ADDRESS, IFA_TARGET_NETNSID = 1, 10
+SOL_NETLINK, NETLINK_GET_STRICT_CHK = 270, 12
+
+#: An entry of `ip -json address`.
+Link = dict[str, Any]
+
+
+async def repair(pod_cidrs: Sequence[str], cluster_cidrs: Sequence[str], leases: Path) -> None:
+    """Runs one pass, and logs errors. `leases` is host-local's directory, with one file named after each pod IP."""
+    try:
+        pod_ips = {name for name in os.listdir(leases) if not name.startswith(("lock", "last_reserved_ip"))}
+    except FileNotFoundError:
+        return  # no pod has used the bridge, as with another CNI plugin
+    try:
+        links: list[Link] = json.loads(await _ip("-json address"))
+        bridge = next((link for link in links if link["ifname"] == BRIDGE), None)
+        detached = await asyncio.to_thread(_detached_ports, links, pod_ips)
+        for command in _commands(bridge, detached, pod_cidrs, cluster_cidrs):
+            log.warning("repairing the pods' bridge: ip %s", command)
+            await _ip(command)
+        if detached:
+            await _announce()
+    except OSError as error:
+        log.warning("cannot repair bridge %s: %s", BRIDGE, error)
+
+
+def _commands(
+    bridge: Link | None, detached: Sequence[str], pod_cidrs: Sequence[str], cluster_cidrs: Sequence[str]
+) -> Iterator[str]:
+    if bridge is None:
+        if not detached:
+            return
+        yield f"link add {BRIDGE} type bridge"
+        bridge = {"flags": [], "addr_info": []}
+    gateways = {ip_interface(f"{network[1]}/{network.prefixlen}") for network in map(ip_network, pod_cidrs)}
+    present = {ip_interface(f"{entry['local']}/{entry['prefixlen']}") for entry in bridge["addr_info"]}
+    for address in present - gateways:
+        # The gateway of an earlier podCIDR makes the CNI plugin reject all new pods.
+        if address.ip == address.network.network_address + 1 and any(
+            address.ip in ip_network(c) for c in cluster_cidrs
+        ):
+            yield f"address delete {address} dev {BRIDGE}"
+    for address in gateways - present:
+        yield f"address replace {address} dev {BRIDGE}" + (" nodad" if address.version == 6 else "")
+    if "UP" not in bridge["flags"]:
+        yield f"link set {BRIDGE} up"
+    for port in detached:
+        yield f"link set {port} master {BRIDGE}"
+        yield f"link set {port} type bridge_slave hairpin on"
+
+
+async def _announce() -> None:
+    """Updates the pods' neighbour caches: with these sysctls, the kernel announces a new MAC address."""
+    for sysctl in (f"ipv4/conf/{BRIDGE}/arp_notify", f"ipv6/conf/{BRIDGE}/ndisc_notify"):
+        with suppress(OSError):
+            await asyncio.to_thread(Path("/proc/sys/net", sysctl).write_text, "1")
+    await _ip(f"link set {BRIDGE} address 02:{os.urandom(5).hex(':')}")
+
+
+def _detached_ports(links: Sequence[Link], pod_ips: set[str]) -> list[str]:
+    """Returns the veth devices outside any bridge whose peer has the IP of one of our pods."""
+    candidates = [link for link in links if link["ifname"].startswith("veth") and "master" not in link]
+    return [
+        link["ifname"]
+        for link in candidates
+        if "link_netnsid" in link and pod_ips.intersection(_addresses(link["link_netnsid"], link["link_index"]))
+    ]
+
+
+def _addresses(netnsid: int, index: int) -> Iterator[str]:
+    """Yields the addresses of a device in another network namespace, which `ip` can only do by entering it."""
+    for family in (socket.AF_INET, socket.AF_INET6):
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, socket.NETLINK_ROUTE) as netlink:
+            netlink.settimeout(5.0)
+            netlink.setsockopt(SOL_NETLINK, NETLINK_GET_STRICT_CHK, 1)
+            body = struct.pack("B3xIHHi", family, index, 8, IFA_TARGET_NETNSID, netnsid)
+            netlink.send(struct.pack("IHH8x", 16 + len(body), RTM_GETADDR, DUMP_REQUEST) + body)
+            response = netlink.recv(65536)
+        for message in _payloads(response, "IH10x", RTM_NEWADDR):
+            yield from (str(ip_address(packed)) for packed in _payloads(message[8:], "HH", IFA_ADDRESS))
+
+
+def _payloads(data: bytes, header: str, kind: int) -> Iterator[bytes]:
+    """Yields the payloads of netlink messages or attributes of one type. Their header begins with length and type."""
+    while data:
+        length, found = struct.unpack_from(header, data)
+        if found == kind:
+            yield data[struct.calcsize(header) : length]
+        data = data[(length + 3) & ~3 :]
+
+
+async def _ip(arguments: str) -> bytes:
+    result = await run_program(["ip", *arguments.split()])
+    if result.code != 0:
+        raise OSError(f"ip {arguments}: {result.errors.decode(errors='replace').strip()}")
+    return result.output

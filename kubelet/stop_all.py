@@ -1,0 +1,109 @@
+"""Stops all pods of a node whose kubelet has exited, by the rules of `sync/stop.py`.
+
+Unlike a graceful node shutdown (KEP-2000), this does not mark pods as Failed: the next kubelet starts them again
+according to their restart policy. Only the container runtime has to be reachable.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from component_base.clock import Clock
+from component_base.http2.channel import Http2Channel
+from component_base.tasks import first_of
+from kubeclient.failures import failures
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
+from kubeclient.rest import RestClient
+from kubelet.containers.config import recover_pod
+from kubelet.containers.resources import SYSTEM_CRITICAL_PRIORITY
+from kubelet.cri.client import CriClient, RuntimeFailure
+from kubelet.cri.observe import observe_pod
+from kubelet.events import WARNING
+from kubelet.observed import State
+from kubelet.pod import Pod, from_object
+from kubelet.sync.plan import should_restart
+from kubelet.sync.stop import Stopper, grace_period
+
+API_TIMEOUT_SECONDS = 3.0
+PROGRESS_SECONDS = 10.0
+
+
+async def run(
+    endpoint: str, kubeconfig: Path, node: str, max_grace: int | None, clock: Clock, say: Callable[[str], None]
+) -> bool:
+    """Returns whether all pods were stopped. `max_grace` caps each pod's grace period, in seconds."""
+    runtime = CriClient(Http2Channel(endpoint))
+    try:
+        return await NodeStopper(runtime, max_grace, clock, say).stop(await _pods_in_api(kubeconfig, node))
+    except RuntimeFailure as failure:
+        say(f"the container runtime does not list its pods: {failure}")
+        return False
+    finally:
+        await runtime.close()
+
+
+async def _pods_in_api(kubeconfig: Path, node: str) -> list[Pod]:
+    """Returns the node's pods if the API responds. Containers of earlier versions do not carry their preStop hooks."""
+    with suppress(*failures(KubeConfigError, TimeoutError)):
+        async with RestClient(KubeConfig.load(kubeconfig), "kubelet") as client, asyncio.timeout(API_TIMEOUT_SECONDS):
+            listed = await client.get(f"/api/v1/pods?fieldSelector=spec.nodeName%3D{node}&resourceVersion=0")
+            return [from_object(pod) for pod in listed["items"]]
+    return []
+
+
+class NodeStopper:
+    def __init__(self, runtime: CriClient, max_grace: int | None, clock: Clock, say: Callable[[str], None]) -> None:
+        self._runtime, self._max_grace, self._clock, self._say = runtime, max_grace, clock, say
+        self._stopper = Stopper(runtime, self, clock)
+        #: The pods being stopped: a description by UID.
+        self._pending: dict[str, str] = {}
+        self._all_stopped = True
+
+    def event(self, reference: dict[str, Any], kind: str, reason: str, message: str) -> None:
+        """Prints the Stopper's warnings, which a running kubelet would record as Events."""
+        if kind == WARNING:
+            self._say(f"pod {reference['namespace']}/{reference['name']}: {reason}: {message}")
+
+    async def stop(self, known: list[Pod]) -> bool:
+        """Stops regular pods, then critical ones, such as storage drivers. Raises RuntimeFailure if listing fails."""
+        found = [recover_pod(sandbox.labels, {}) for sandbox in await self._runtime.list_sandboxes()]
+        found += [recover_pod(item.labels, item.annotations) for item in await self._runtime.list_containers()]
+        pods = {pod.uid: pod for pod in found if pod.uid}
+        pods |= {pod.uid: pod for pod in known if pod.uid in pods}
+        if pods:
+            self._say("stopping 1 pod" if len(pods) == 1 else f"stopping {len(pods)} pods")
+        for critical in (False, True):
+            group = [pod for pod in pods.values() if ((pod.spec.priority or 0) >= SYSTEM_CRITICAL_PRIORITY) == critical]
+            await first_of(asyncio.gather(*map(self._stop_pod, group)), self._show_progress())
+        return self._all_stopped
+
+    async def _show_progress(self) -> None:
+        while True:
+            await self._clock.sleep(PROGRESS_SECONDS)
+            names = list(self._pending.values())
+            self._say(f"waiting for {', '.join(names[:3])}" + (f" and {len(names) - 3} more" if names[3:] else ""))
+
+    async def _stop_pod(self, pod: Pod) -> None:
+        name, grace = f"{pod.metadata.namespace}/{pod.metadata.name}", grace_period(pod, None)
+        if self._max_grace is not None:
+            grace = min(grace, self._max_grace)
+        self._pending[pod.uid] = f"{name} (grace period {grace} s)"
+        try:
+            seen = await observe_pod(self._runtime, pod.uid)
+            await self._stopper.stop_pod(pod, seen, grace)
+            await self._discard_false_successes(pod, {container.id for container in seen.running})
+        except RuntimeFailure as failure:
+            self._say(f"pod {name} could not be stopped: {failure}")
+            self._all_stopped = False
+        finally:
+            del self._pending[pod.uid]
+
+    async def _discard_false_successes(self, pod: Pod, interrupted: set[str]) -> None:
+        """Removes interrupted containers whose exit code 0 would complete a Job. They then count as failed."""
+        for seen in (await observe_pod(self._runtime, pod.uid)).containers:
+            container = pod.container(seen.name)
+            succeeded = seen.id in interrupted and seen.state is State.EXITED and seen.exit_code == 0
+            if succeeded and container is not None and not should_restart(pod, container, 0):
+                await self._runtime.remove_container(seen.id)

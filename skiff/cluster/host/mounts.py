@@ -1,0 +1,63 @@
+"""Unmounts what skiff and its components have mounted, and nothing else."""
+
+import subprocess
+from contextlib import suppress
+
+from component_base import mount_table
+from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.host import record
+
+TIMEOUT_SECONDS = 30.0
+
+
+def of_components(layout: Layout) -> list[str]:
+    """Returns the mount points in the directories where the kubelet, CSI drivers and runtimes mount at run time."""
+    directories = (
+        layout.kubelet / "pods",
+        layout.kubelet / "plugins",
+        layout.containerd_root / "tmpmounts",
+        layout.shim,
+        layout.builds,
+        layout.run,
+    )
+    table = mount_table.read()
+    return [point for directory in directories for point in mount_table.points_below(str(directory.resolve()), table)]
+
+
+def unmount(layout: Layout) -> None:
+    """Detaches the components' mounts, then the recorded ones. Raises SettingsError if any of the former remain."""
+    points = of_components(layout)
+    for point in points:
+        if any(other.startswith(f"{point}/") for other in points):
+            # Unmounting inside a recursive bind mount would propagate to the original; see mount_namespaces(7).
+            _run("mount", "--no-canonicalize", "--make-rprivate", point)
+    for point in reversed(points):
+        _detach(point)
+    for point in reversed(of_components(layout)):  # these were covered by others
+        _detach(point)
+    if remaining := of_components(layout):
+        raise SettingsError(f"{remaining[0]} is still mounted; unmount it and run the command again")
+    for point in record.names(layout, record.MOUNT):
+        table = mount_table.read()
+        if point in mount_table.self_binds(table):
+            if mount_table.points_below(point, table):
+                continue  # the owner's disks would be detached with it
+            _detach(point)
+        with suppress(OSError):  # a node with a full disk must stop, too
+            record.discard(layout, record.MOUNT, point)
+
+
+def adopt(layout: Layout) -> None:
+    """Records the bind mount that an earlier version has made; see `shared_mounts.py`."""
+    if (point := str(layout.kubelet.resolve())) in mount_table.self_binds(mount_table.read()):
+        record.add(layout, record.MOUNT, point)
+
+
+def _detach(point: str) -> None:
+    # Neither a path lookup nor a helper program: both would wait for an unresponsive file server.
+    _run("umount", "--lazy", "--no-canonicalize", "--internal-only", point)
+
+
+def _run(*command: str) -> None:
+    with suppress(subprocess.TimeoutExpired):
+        subprocess.run(command, check=False, capture_output=True, timeout=TIMEOUT_SECONDS)

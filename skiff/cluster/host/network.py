@@ -1,0 +1,75 @@
+"""Records and removes a node's network resources: the bridge, nftables tables, routes, addresses and iptables rules.
+
+All nodes use the same names for them, so only the host record tells whether they belong to a given node.
+"""
+
+import shlex
+import socket
+import subprocess
+
+from kube_proxy.entry import PROTOCOL
+from kube_proxy.held_addresses import HeldAddresses
+from kubelet.entry import BRIDGE, COMMENT, NETWORK
+from skiff.cluster.config.settings import Layout, Ports
+from skiff.cluster.host import fallback_address, preflight, record
+
+TABLES = ("ip kube-proxy", "ip6 kube-proxy", "ip network-policies", "ip6 network-policies", "bridge pod-senders")
+
+
+def claim(layout: Layout, *, existing_bridge: bool = False) -> None:
+    """Records what the components will create. An existing bridge of no known node needs `existing_bridge`."""
+    is_skiffs = existing_bridge or BRIDGE in record.of_other_nodes(layout, record.LINK)
+    if is_skiffs or BRIDGE not in (name for _, name in socket.if_nameindex()):
+        record.add(layout, record.LINK, BRIDGE)
+    record.add(layout, record.NFT_TABLE, *TABLES)
+    record.add(layout, record.LABELLED, "addresses", "iptables-rules", "routes")
+
+
+def is_used_by_another_node() -> bool:
+    """Returns whether a kubelet or kube-proxy is listening. Call it while this node's components are stopped."""
+    return any(preflight.port_owner("0.0.0.0", port) for port in (Ports().kubelet, Ports().proxy_health))
+
+
+def release(layout: Layout) -> None:
+    """Removes what would attract traffic to a stopped node: host ports and load balancer addresses."""
+    if is_used_by_another_node() or not record.names(layout, record.LABELLED):
+        return
+    for program in ("iptables", "ip6tables"):
+        for rule in _rules(program, "nat", "CNI-HOSTPORT-DNAT"):
+            if any(word.startswith(f'dnat name: "{NETWORK}"') for word in rule):
+                pod_chain = rule[-1]
+                for change in (("-D", *rule), ("-F", pod_chain), ("-X", pod_chain)):
+                    _run(program, "-w", "-t", "nat", *change)
+    for v6 in (False, True):
+        HeldAddresses(v6).reconcile(())
+    fallback_address.settle()
+
+
+def remove(layout: Layout) -> None:
+    """Removes the recorded resources, unless another node has taken them over since this one stopped."""
+    if is_used_by_another_node():
+        return
+    for link in record.names(layout, record.LINK):
+        _run("ip", "link", "delete", link)
+    for table in record.names(layout, record.NFT_TABLE):
+        _run("nft", "delete", "table", *table.split())
+    if record.names(layout, record.LABELLED):
+        for family, program in (("-4", "iptables"), ("-6", "ip6tables")):
+            _run("ip", family, "route", "flush", "proto", str(PROTOCOL))
+            for rule in _rules(program, "filter", "FORWARD"):
+                if COMMENT in rule:
+                    _run(program, "-w", "-D", *rule)
+
+
+def _rules(program: str, table: str, chain: str) -> list[list[str]]:
+    """Returns each rule of a chain as arguments for `iptables -D`."""
+    listed = _run(program, "-w", "-t", table, "-S", chain).splitlines()
+    return [shlex.split(line)[1:] for line in listed if line.startswith("-A")]
+
+
+def _run(*command: str) -> str:
+    """Returns the output; "" if the command fails or is not installed, in which case there is nothing to remove."""
+    try:
+        return subprocess.run(command, check=False, capture_output=True, text=True).stdout
+    except FileNotFoundError:
+        return ""

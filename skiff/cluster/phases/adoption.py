@@ -1,0 +1,16 @@
+"""Creates the node state and the host record for a node that an earlier version has set up."""
+
+from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.settings import Layout
+from skiff.cluster.host import mounts, network, record, storage
+
+
+def adopt(layout: Layout) -> None:
+    """Does nothing for a node that has a recorded state, or has never run."""
+    if layout.node_state.exists() or not layout.settings.exists() or not node_state.has_run(layout):
+        return
+    storage.record_mounts(layout)
+    mounts.adopt(layout)
+    network.claim(layout, existing_bridge=True)
+    record.replace(layout, record.NODE, settings.of(layout).node_name)
+    node_state.update(layout)

@@ -1,0 +1,88 @@
+"""Stops a node's pods through the container runtime, and cleans up after a runtime that could not."""
+
+import asyncio
+import contextlib
+import os
+import signal
+from pathlib import Path
+
+from component_base.clock import Clock
+from component_base.processes import birth, children, end_foreign, server_of, wait_for_foreign
+from kubelet import entry as kubelet
+from skiff.cluster.config import plan
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff.cluster.supervisor import launch, status
+from skiff.cluster.workflow import Say
+
+CGROUPS = Path("/sys/fs/cgroup")
+EXIT_TIMEOUT_SECONDS = 10.0
+START_TIMEOUT_SECONDS = 60.0
+
+
+async def stop_pods(node: ClusterSettings, layout: Layout, max_grace: int | None, clock: Clock, say: Say) -> bool:
+    """Stops all pods by the kubelet's rules; returns whether that worked. The kubelet must have exited."""
+    runtimes = [process for process in plan.processes(node, layout) if process.name in ("containerd", "cri_shim")]
+    try:
+        for runtime in runtimes:
+            if not await _ensure_running(runtime, layout, clock):
+                say(f"{runtime.name} does not start; see `skiff logs {runtime.name}`")
+                return False
+        endpoint = node.extra_config.get("kubelet.container-runtime-endpoint", f"unix://{runtimes[-1].probe.socket}")
+        kubeconfig = layout.kubeconfigs / "kubelet.conf"
+        return await kubelet.stop_all_pods(endpoint, kubeconfig, node.node_name, max_grace, clock, say)
+    except OSError as error:
+        say(f"the container runtime is not available: {error}")
+        return False
+
+
+async def _ensure_running(runtime: plan.Process, layout: Layout, clock: Clock) -> bool:
+    """Starts a runtime that has exited, unless the supervisor will. Returns whether it is listening."""
+    current = status.read(layout.status) or status.ClusterStatus(supervisor_pid=0, started=clock.now(), processes=[])
+    others = [process for process in current.processes if process.name != runtime.name]
+    pid = next((p.pid for p in current.processes if p not in others and status.is_running(p.pid, p.argv)), 0)
+    if not pid and not launch.supervisor_pid(layout):
+        pid = server_of(str(runtime.probe.socket)) or launch.start_detached(layout, runtime.argv, runtime.name)
+        # Recorded, so that a later phase stops it, or the next supervisor adopts it.
+        current.processes = [*others, status.ProcessStatus(name=runtime.name, pid=pid, argv=list(runtime.argv))]
+        try:
+            status.note(layout.status, current)
+        except OSError:
+            await end_foreign(pid, EXIT_TIMEOUT_SECONDS)
+            raise
+    deadline = clock.monotonic() + START_TIMEOUT_SECONDS
+    while not server_of(str(runtime.probe.socket)):
+        if not (birth(pid) or launch.supervisor_pid(layout)) or clock.monotonic() >= deadline:
+            return False
+        await clock.sleep(0.1)
+    return True
+
+
+def shims_of(layout: Layout) -> list[int]:
+    """Returns the PIDs of the shims that this node's containerd has started."""
+    marks = {str(layout.containerd_state), str(layout.containerd_socket)}
+    return status.find(lambda argv: bool(marks.intersection(argv)) and "containerd-shim" in argv[0])
+
+
+async def kill_remaining(layout: Layout) -> None:
+    """Kills the remaining shims and whatever still runs below them."""
+    pids = [pid for shim in shims_of(layout) for pid in (*_descendants(shim), shim)]
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+    if pids:
+        await asyncio.wait([wait_for_foreign(pid) for pid in pids], timeout=EXIT_TIMEOUT_SECONDS)
+
+
+def _descendants(pid: int) -> list[int]:
+    return [each for child in children(pid) for each in (child, *_descendants(child))]
+
+
+def remove_cgroups(layout: Layout, root: Path = CGROUPS) -> None:
+    """Removes the empty cgroups of this node's pods, which are identified by their UIDs."""
+    pods = [directory.name for directory in (layout.kubelet / "pods").glob("*")]
+    tops = [top for above in ("", "*/", "*/*/") for top in root.glob(f"{above}kubepods")]  # controller, --cgroup-root
+    for parent in [parent for top in tops for parent in (top, *top.glob("*"))]:
+        for pod in pods:
+            for directory, _, _ in os.walk(parent / f"pod{pod}", topdown=False):
+                with contextlib.suppress(OSError):
+                    os.rmdir(directory)

@@ -1,0 +1,185 @@
+"""A node never starts without its data, and stopping or deleting it leaves the owner's disks alone."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from component_base import mount_table
+from skiff.cluster import health
+from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import mounts, record, removal, storage
+from skiff.cluster.phases import adoption, startup, teardown
+from skiff.cluster.supervisor import status
+
+NODE = ClusterSettings(node_name="a", node_ip="192.0.2.1")
+WAL = "etcd/member/wal/0000000000000000-0000000000000000.wal"
+VOLUMES = "kubelet/node-folders"
+Bind = Callable[..., None]
+
+
+def touch(path: Path) -> Path:
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.touch()
+    return path
+
+
+@pytest.fixture
+def legacy(tmp_path: Path) -> Layout:
+    """A node of an earlier version, without any records."""
+    layout = Layout.of(tmp_path / "state")
+    settings.save(layout.settings, NODE)
+    for name in (WAL, "pki/ca.crt", "kubelet/pods/uid/etc-hosts", f"{VOLUMES}/pvc-1/rows"):
+        touch(layout.state / name)
+    return layout
+
+
+@pytest.fixture
+def layout(legacy: Layout) -> Layout:
+    storage.accept(legacy)
+    storage.before_start(NODE, legacy, "apiserver")
+    storage.check(legacy)
+    return legacy
+
+
+@pytest.fixture
+def bind(tmp_path: Path) -> Iterator[Bind]:
+    if os.geteuid() != 0:
+        pytest.skip("mounts need root")
+
+    def mount(source: Path, target: Path, *options: str) -> None:
+        for directory in (source, target):
+            directory.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["mount", "--rbind", *options, source, target], check=True)
+
+    yield mount
+    for point in reversed(mounted(tmp_path)):
+        subprocess.run(["umount", "--lazy", tmp_path / point], check=False)
+
+
+def mounted(directory: Path) -> list[str]:
+    return [os.path.relpath(point, directory) for point in mount_table.points_below(str(directory), mount_table.read())]
+
+
+@pytest.mark.parametrize(
+    ("lost", "component"),
+    [("", "etcd"), ("etcd", "etcd"), ("etcd/member/wal", "etcd"), ("pki", "etcd"), (VOLUMES, "kubelet")],
+)
+def test_an_emptied_directory_stops_commands_and_restarts(layout: Layout, lost: str, component: str) -> None:
+    shutil.rmtree(layout.state / lost)
+    (layout.state / lost / "lost+found").mkdir(parents=True)
+    with pytest.raises(SettingsError, match=r"missing.*`skiff restore`"):
+        storage.check(layout)
+    with pytest.raises(SettingsError, match="missing"):
+        storage.before_start(NODE, layout, component)
+    assert [finding.fatal for finding in health.inspect_node(layout)] == [True]
+
+
+def test_lost_volumes_can_be_accepted_but_not_a_lost_datastore(layout: Layout) -> None:
+    shutil.rmtree(layout.state / VOLUMES)
+    startup.accept_storage_changes(layout)
+    storage.check(layout)
+    shutil.rmtree(layout.etcd)
+    startup.accept_storage_changes(layout)
+    with pytest.raises(SettingsError, match="datastore"):
+        storage.check(layout)
+
+
+def test_a_node_of_an_earlier_version_is_guarded(legacy: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
+    storage.check(legacy)
+    shutil.rmtree(legacy.etcd)
+    with pytest.raises(SettingsError, match="datastore"):
+        storage.check(legacy)
+    shutil.rmtree(legacy.state)
+    monkeypatch.setattr(storage, "FSTAB", legacy.state.with_name("fstab"))
+    storage.FSTAB.write_text(f"# disks\n\nUUID=1 none swap\nUUID=2 /photos ext4\nUUID=3 {legacy.state}/ ext4 nofail\n")
+    assert storage.missing_mounts(legacy) == [str(legacy.state)]
+
+
+def test_an_interrupted_first_start_can_be_repeated_but_an_interrupted_join_creates_no_cluster(tmp_path: Path) -> None:
+    layout = Layout.of(tmp_path)
+    node_state.update(layout)
+    settings.save(layout.settings, NODE)
+    layout.etcd.mkdir()
+    storage.check(layout)
+    node_state.update(layout, stage="joining")
+    with pytest.raises(SettingsError, match="`skiff join` again"):
+        storage.check(layout)
+
+
+def test_a_copied_state_directory_starts(layout: Layout, tmp_path: Path) -> None:
+    storage.check(Layout.of(shutil.copytree(layout.state, tmp_path / "copy")))
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("where", ["", "etcd", "kubelet", VOLUMES, f"{VOLUMES}/pvc-1"])
+def test_a_disk_stays_mounted_and_the_outdated_copy_below_it_is_never_used(
+    layout: Layout, tmp_path: Path, bind: Bind, where: str
+) -> None:
+    bind(shutil.copytree(layout.state / where, tmp_path / "disk"), layout.state / where)
+    storage.accept(layout)
+    bind(tmp_path / "secret", layout.kubelet / "pods/uid/volumes/secret")
+    teardown.stop_node(layout, print)
+    assert mounted(tmp_path) == [str(Path("state", where))]
+    storage.check(layout)
+    subprocess.run(["umount", layout.state / where], check=True)
+    with pytest.raises(SettingsError, match="is not mounted"):
+        storage.check(layout)
+
+
+@pytest.mark.root
+def test_only_the_bind_mount_of_an_earlier_version_is_taken_off_a_disk(
+    legacy: Layout, tmp_path: Path, bind: Bind
+) -> None:
+    bind(shutil.copytree(legacy.kubelet, tmp_path / "disk"), legacy.kubelet, "--make-private")
+    bind(legacy.kubelet, legacy.kubelet)
+    adoption.adopt(legacy)
+    for _ in range(2):
+        mounts.unmount(legacy)
+        assert mounted(legacy.state) == ["kubelet"]
+
+
+@pytest.mark.root
+def test_unmounting_a_volume_does_not_propagate_to_the_owners_mounts(
+    layout: Layout, tmp_path: Path, bind: Bind
+) -> None:
+    bind(tmp_path / "media", tmp_path / "media", "--make-rshared")
+    bind(tmp_path / "disk", tmp_path / "media/films")
+    before = mounted(tmp_path)
+    bind(tmp_path / "media", layout.kubelet / "pods/uid/volumes/media")
+    (tmp_path / "link").symlink_to(layout.state)
+    mounts.unmount(Layout.of(tmp_path / "link"))
+    assert mounted(tmp_path) == before
+
+
+@pytest.mark.root
+@pytest.mark.parametrize("where", ["etcd", "kubelet", VOLUMES, f"{VOLUMES}/pvc-1/nas", "kubelet/pods/uid/nas", "log/x"])
+def test_delete_does_not_cross_into_other_data(layout: Layout, tmp_path: Path, bind: Bind, where: str) -> None:
+    photo = touch(tmp_path / "disk/photos/1.jpg")
+    for entry in list((layout.state / where).glob("*")):
+        shutil.move(entry, tmp_path / "disk")
+    bind(tmp_path / "disk", layout.state / where)
+    assert removal.remove(layout) == [layout.state / where]
+    record.remove(layout)
+    assert {path.name for path in tmp_path.rglob("*") if path.is_file()} == {photo.name}
+    assert node_state.load(layout).stage == "new"
+
+
+def test_components_that_run_old_code_are_reported(layout: Layout) -> None:
+    argv = [sys.executable, "-c", "print(flush=True); open(0).read()"]
+    layout.run.mkdir()
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        process.stdout.readline()
+        started = {"kubelet": -1.0, "etcd": 1e12}
+        both = [status.ProcessStatus(name=name, pid=process.pid, argv=argv, since=at) for name, at in started.items()]
+        status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=both))
+        (finding,) = health.inspect_node(layout)
+    assert finding.detail.endswith("old code is still running in kubelet")

@@ -48,7 +48,7 @@ def lock(layout: Layout, say: Say) -> Iterator[None]:
     clock = SystemClock()
     deadline = None
     while True:
-        with _try_lock(layout.command_lock) as acquired:
+        with try_lock(layout.command_lock) as acquired:
             if acquired:
                 yield
                 return
@@ -61,7 +61,7 @@ def lock(layout: Layout, say: Say) -> Iterator[None]:
 
 
 @contextmanager
-def _try_lock(path: Path) -> Iterator[bool]:
+def try_lock(path: Path) -> Iterator[bool]:
     """Yields whether the lock was acquired. It is re-entrant, and the kernel releases it if the process is killed."""
     if path in _held:
         yield True

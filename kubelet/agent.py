@@ -41,6 +41,7 @@ from kubelet.volumes.csi.mounting import CsiVolumes
 from kubelet.volumes.csi.registry import Drivers, NodeInfo, VolumeLimits
 from kubelet.volumes.grants import Grants
 from kubelet.volumes.node_folders import NodeFolders
+from kubelet.volumes.standard import DEFAULT_DIRECTORY, StandardVolumes
 from kubelet.volumes.setup import PodVolumes
 from kubelet.volumes.usage import VolumeMeter
 
@@ -71,9 +72,10 @@ class Agent:
         self.limits = VolumeLimits(self.drivers, api, clock)
         self.csi = CsiVolumes(settings.root, settings.hostname, api, self.drivers, mounts, clock, self.state.news.set)
         grants = Grants(api, clock, settings.hostname, events, refresh)
-        self.volumes = PodVolumes(settings.root, api, self.objects, grants, self.facts, mounts, self.csi)
+        standard = StandardVolumes(settings.volumes_dir or settings.root / DEFAULT_DIRECTORY)
+        self.volumes = PodVolumes(settings.root, api, self.objects, grants, self.facts, mounts, self.csi, standard)
         self.meter = VolumeMeter(self.volumes, self.csi, clock)
-        self.folders = NodeFolders(settings.root, settings.hostname, api, clock, mounts, self.volumes.in_use)
+        self.folders = NodeFolders(standard, settings.hostname, api, clock, mounts, self.volumes.in_use)
         self.image_access = ImageAccess(PullRecords(settings.root), settings.image_verification, clock)
         own = NodeCredentials(settings.root, settings.credential_providers, api, clock)
         self.puller = ImagePuller(runtime, self.image_access, events, clock, own=own, parallel=settings.parallel_pulls)

@@ -171,6 +171,7 @@ class KubeletService:
             agent.pleg.run,
             agent.fleet.housekeep,
             agent.folders.run,
+            lambda: agent.folders.expire_trash(settings.deleted_volume_retention),
             self._ports.run,
             agent.csi.unstager.run,
             agent.limits.run,

@@ -72,6 +72,8 @@ class KubeletSettings:
     container_runtime_endpoint: str = flag("unix:///run/containerd/containerd.sock", "CRI socket of the runtime")
     image_service_endpoint: str = flag("", "CRI socket of the image service (default: the runtime's)")
     root: Path = Path("/var/lib/kubelet")
+    volumes_dir: Path | None = flag(None, "directory of `standard` volumes (default: node-folders in --root-dir)")
+    deleted_volume_retention: float = flag(86_400.0, "how long the data of deleted `standard` volumes are kept")
     cluster_dns: tuple[str, ...] = flag((), "DNS servers of the pods")
     cluster_domain: str = flag("cluster.local", "domain of the cluster's services")
     cluster_cidr: str = flag("", "addresses of all pods: traffic to them is forwarded")

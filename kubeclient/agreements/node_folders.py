@@ -31,13 +31,13 @@ _MADE = "made "
 _FAILED = "failed "
 
 #: `pvc-` and the claim's uid. Such a name cannot lead out of a folder.
-_NAME = re.compile(r"pvc-[0-9a-z]([-0-9a-z]{0,57}[0-9a-z])?")
+VOLUME_NAME = re.compile(r"pvc-[0-9a-z]([-0-9a-z]{0,57}[0-9a-z])?")
 
 
 def notes(annotations: Mapping[str, str]) -> dict[str, str]:
     """Requests and answers on a Node, by the volume's name. Names that the provisioner never uses are left out."""
     found = {key.removeprefix(PREFIX): text for key, text in annotations.items() if key.startswith(PREFIX)}
-    return {name: text for name, text in found.items() if _NAME.fullmatch(name)}
+    return {name: text for name, text in found.items() if VOLUME_NAME.fullmatch(name)}
 
 
 def made(path: str) -> str:

@@ -87,6 +87,11 @@ class NodeGuard:
             await self._tidy()
             if self._pressure.is_over(await asyncio.to_thread(self._observe)):
                 return
+        if signal.condition == DISK:
+            images = self._images if due[0].signal.startswith("imagefs") else None
+            purged = await agent.folders.reclaim(images or agent.settings.root)
+            if purged and self._pressure.is_over(await asyncio.to_thread(self._observe)):
+                return
         pods = agent.fleet.counted()
         usage = await self._usage(pods, due[0].signal)
         pod = pressure.victim(pods, signal.resource, usage)

@@ -18,6 +18,7 @@ from kubelet.volumes.csi.driver import CsiSource, of_pod, of_volume
 from kubelet.volumes.csi.mounting import CsiVolumes
 from kubelet.volumes.disks import Disks
 from kubelet.volumes.payload import AttachLimitReached, NotAttachedYet, VolumeError
+from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
 
 PROTECTION = "kubernetes.io/pvc-protection"
 HOST_PATH, NFS = "kubernetes.io/host-path", "kubernetes.io/nfs"
@@ -56,14 +57,14 @@ def is_claimed(pod: Pod, volume: Volume) -> bool:
     return bool(claim_name(pod, volume)) or volume.csi is not None or volume.nfs is not None
 
 
-async def find_claimed(api: Api, pod: Pod, node: NodeFacts, csi: CsiVolumes, disks: Disks) -> dict[str, ClaimedVolume]:
+async def find_claimed(api: Api, pod: Pod, node: NodeFacts, csi: CsiVolumes, disks: Disks, standard: StandardVolumes | None = None) -> dict[str, ClaimedVolume]:
     """By the names of its volumes; mounts disks, NFS and CSI volumes first, side by side. Raises VolumeError and
     StatusError once all others are mounted.
     """
 
     async def find(volume: Volume) -> ClaimedVolume:
         try:
-            return await _find(api, pod, volume, node, csi, disks)
+            return await _find(api, pod, volume, node, csi, disks, standard)
         except OSError as error:  # such as a full disk
             raise VolumeError(f'MountVolume.SetUp failed for volume "{volume.name}" : {error}') from error
 
@@ -76,17 +77,29 @@ async def find_claimed(api: Api, pod: Pod, node: NodeFacts, csi: CsiVolumes, dis
     return found
 
 
-async def _find(api: Api, pod: Pod, volume: Volume, node: NodeFacts, csi: CsiVolumes, disks: Disks) -> ClaimedVolume:
+async def _find(api: Api, pod: Pod, volume: Volume, node: NodeFacts, csi: CsiVolumes, disks: Disks, standard: StandardVolumes | None) -> ClaimedVolume:
     if volume.csi is not None:
         return await _bring(csi, pod, of_pod(pod, volume))
     if volume.nfs is not None:
         return await _share(disks, pod, volume.name, {"nfs": volume.nfs}, bool(volume.nfs.get("readOnly")))
     held = await _volume(api, await _claim(api, pod, volume), node)
     _check_mode(pod, volume.name, held["spec"])
+    if standard is not None and is_standard(held):
+        held = await asyncio.to_thread(_with_current_path, held, standard)
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
     found = await _open(pod, held["metadata"]["name"], held["spec"], read_only, csi, disks)
     group = natural((held["metadata"].get("annotations") or {}).get(GROUP, ""))
     return replace(found, group=group) if group is not None and group < 1 << 32 else found
+
+
+def _with_current_path(volume: Obj, standard: StandardVolumes) -> Obj:
+    """Returns a `standard` PersistentVolume with the path at which its data are now, and records its PVC. Blocks."""
+    name, spec = volume["metadata"]["name"], volume["spec"]
+    path = standard.locate(name)
+    if path is None:
+        return volume
+    standard.record_claim(name, ClaimRecord.of(volume))
+    return {**volume, "spec": {**spec, "local": {"path": str(path)}}}
 
 
 async def _open(pod: Pod, name: str, source: Obj, read_only: bool, csi: CsiVolumes, disks: Disks) -> ClaimedVolume:

@@ -1,36 +1,40 @@
-"""Creates and removes folders of this node that are used as volumes, on request of the provisioner.
+"""Creates and deletes this node's `standard` volumes on request of the provisioner, and empties their trash.
 
-Requests are annotations of the Node (`kubeclient/agreements/node_folders.py`) until they are answered there, so a
-restarted kubelet continues with them. Only folders inside the kubelet's own folder are touched, and their names are
-those of volumes.
+Requests are annotations of the Node (`kubeclient/agreements/node_folders.py`) until the response replaces them, so a
+restarted kubelet continues with them. Only entries of the volumes directory that are named like volumes are touched.
 """
 
 import asyncio
 import logging
-import os
+import errno
 from collections.abc import Callable
 from pathlib import Path
 
 from apimachinery import Obj
 from component_base.clock import Clock
+from component_base.durability import sync_directory
 from component_base.shared_trees import remove_tree
 from kubeclient.agreements import node_folders
 from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, ORDERS, PREFIX
 from kubeclient.failures import failures
 from kubelet.api import Api, node_path
 from kubelet.volumes.mounts import Mounts, unmount_all
+from kubelet.volumes.standard import StandardVolumes, TrashEntry
 
 log = logging.getLogger(__name__)
 #: Seconds until the next try if a pod still uses a folder, or an answer could not be sent.
 RETRY = 5.0
+#: Seconds between two checks of the trash.
+PURGE_PERIOD = 30.0
 
 
 class NodeFolders:
     def __init__(
-        self, root: Path, node: str, api: Api, clock: Clock, mounter: Mounts, in_use: Callable[[str], bool]
+        self, volumes: StandardVolumes, node: str, api: Api, clock: Clock, mounter: Mounts, in_use: Callable[[str], bool]
     ) -> None:
         """`in_use` returns whether a pod of this node uses the folder at this path."""
-        self.place = root / "node-folders"
+        self.place = volumes.directory
+        self._volumes = volumes
         self._node, self._api, self._clock = node, api, clock
         self._mounter, self._in_use = mounter, in_use
         self._orders: dict[str, str] = {}
@@ -55,6 +59,27 @@ class NodeFolders:
                     if name not in self._busy:
                         self._busy.add(name)
                         group.create_task(self._carry_out(name, order))
+
+    async def expire_trash(self, retention: float) -> None:
+        """Runs forever. Removes deleted volumes after `retention` seconds, or earlier while their disk is low."""
+        while True:
+            await self._clock.sleep(PURGE_PERIOD)
+            await self._purge(lambda entry: self._clock.now() - entry.time >= retention or self._volumes.is_disk_low())
+
+    async def reclaim(self, filesystem: Path) -> bool:
+        """Empties the trash if it is on the same filesystem as this path. Returns whether anything was removed."""
+        return await self._purge(lambda _: self.place.stat().st_dev == filesystem.stat().st_dev)
+
+    async def _purge(self, is_due: Callable[[TrashEntry], bool]) -> bool:
+        try:
+            async with self._removing:
+                purged = await asyncio.to_thread(self._volumes.purge, is_due)
+        except OSError as error:
+            log.warning("cannot remove deleted volumes: %s", error)
+            return False
+        for entry in purged:
+            log.info("permanently removed the %s data of volume %s", entry.reason, entry.volume)
+        return bool(purged)
 
     async def _carry_out(self, name: str, order: str) -> None:
         """Tries until it is done and answered, or the request changes."""
@@ -86,13 +111,21 @@ class NodeFolders:
                 path.rmdir()
                 return GONE
             unmount_all(self._mounter, path)
+            self._delete(path)
         except FileNotFoundError:
             return GONE
         except OSError as error:
             log.warning("cannot remove the folder of volume %s: %s", path.name, error)
             return GONE if only_empty else ""  # the folder contains files that we did not expect, so it is not removed
-        remove_tree(path)
         return "" if path.exists() else GONE
+
+    def _delete(self, path: Path) -> None:
+        try:
+            self._volumes.delete(path.name, self._clock.now())
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT):
+                raise
+            remove_tree(path)  # deleting a volume is how users free a full disk
 
 
 def _make(path: Path) -> str:
@@ -101,12 +134,8 @@ def _make(path: Path) -> str:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         path.mkdir(exist_ok=True)
         path.chmod(0o777)  # containers may run as any user; the parent folder keeps other users of the host out
-        for folder in (path.parent, path.parent.parent):
-            descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+        sync_directory(path.parent)
+        sync_directory(path.parent.parent)
     except OSError as error:
         return node_folders.failed(f"cannot make a folder for the volume: {error.strerror}")
     return node_folders.made(str(path))

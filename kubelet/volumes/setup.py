@@ -34,6 +34,7 @@ from kubelet.volumes.grants import Grants
 from kubelet.volumes.mounts import Mounts, bind_subpath, hide_devices, read_file, show_device, unmount_all
 from kubelet.volumes.ownership import give_to_group
 from kubelet.volumes.payload import NotYet, VolumeError, is_payload_volume, named_objects, volume_payload
+from kubelet.volumes.standard import StandardVolumes
 from skiff_pb.cri import runtime_pb2 as cri
 
 #: Where upstream's kubelet has its files, unless it is told otherwise.
@@ -57,10 +58,12 @@ class PodVolumes:
         node: Callable[[], NodeFacts],
         mounter: Mounter,
         csi: CsiVolumes,
+        standard: StandardVolumes | None = None,
     ) -> None:
         self._root, self._api, self._objects, self._grants = root, api, objects, grants
         self._node, self._mounter, self._csi = node, mounter, csi
         self._disks = Disks(root, mounter)
+        self._standard = standard
         self._paths: dict[str, dict[str, str]] = {}
         self._claimed: dict[str, dict[str, ClaimedVolume]] = {}
         #: Set when a pod has got the volumes of its claims.
@@ -130,7 +133,7 @@ class PodVolumes:
         claims = {volume.name for volume in used if is_claimed(pod, volume)}
         if pod.uid not in self._claimed or self._csi.is_due(pod.uid) or claims - self.claimed(pod.uid).keys():
             try:
-                self._claimed[pod.uid] = await find_claimed(self._api, pod, self._node(), self._csi, self._disks)
+                self._claimed[pod.uid] = await find_claimed(self._api, pod, self._node(), self._csi, self._disks, self._standard)
                 if self._claimed[pod.uid]:
                     self.news.set()
             except failures() as error:  # also without an apiserver: containers can restart with what is mounted

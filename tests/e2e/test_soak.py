@@ -119,7 +119,7 @@ def work(kubectl: Kubectl, namespace: str, rng: random.Random, end: float, done:
 
 def leftovers(cluster: Cluster) -> list[str]:
     mounts = [line.split()[1] for line in Path("/proc/mounts").read_text().splitlines()]
-    places = ("kubelet/pods/*", "kubelet/node-folders/*", "kubelet/cni/*/*:*", "kubelet/cni/*/10.*", "cri-shim/*/*")
+    places = ("kubelet/pods/*", "kubelet/node-folders/pvc-*", "kubelet/cni/*/*:*", "kubelet/cni/*/10.*", "cri-shim/*/*")
     found = [str(path) for place in (*places, "run/cri-shim/*/*", "log/pods/*") for path in cluster.folder.glob(place)]
     return found + [one for one in mounts if one.startswith((f"{cluster.folder}/kubelet/", f"{cluster.folder}/run/"))]
 

@@ -10,7 +10,8 @@ import pytest
 
 from kubeclient.agreements import node_folders
 from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, PREFIX, REMOVE
-from kubelet.volumes.node_folders import RETRY, NodeFolders
+from kubelet.volumes.node_folders import PURGE_PERIOD, RETRY, NodeFolders
+from kubelet.volumes.standard import REPLACED, StandardVolumes
 from tests.quick_clock import QuickClock
 from tests.unit.kubelet.fake_api import FakeApi
 from tests.unit.kubelet.test_volumes import Unmounted
@@ -25,7 +26,8 @@ class Bench:
         self.api, self.clock = FakeApi(), QuickClock()
         self.api.put(NODE, {"metadata": {"name": "n"}})
         self.used: set[str] = set()
-        self.folders = NodeFolders(root, "n", self.api, self.clock, Unmounted(), self.used.__contains__)
+        self.volumes = StandardVolumes(root / "node-folders")
+        self.folders = NodeFolders(self.volumes, "n", self.api, self.clock, Unmounted(), self.used.__contains__)
         self.path = self.folders.place / NAME
 
     def note(self, name: str = NAME) -> str:
@@ -67,6 +69,43 @@ async def test_data_go_when_no_pod_uses_them(bench: Bench) -> None:
     assert await asking == GONE
     assert not bench.path.exists()
     assert await bench.ask(REMOVE) == GONE, "asked again after a restart it is the same"
+
+
+async def delete_with_data(bench: Bench) -> None:
+    await bench.ask(MAKE)
+    (bench.path / "file").write_text("x")
+    assert await bench.ask(REMOVE) == GONE
+
+
+async def test_a_deleted_volume_returns_with_its_persistent_volume(bench: Bench) -> None:
+    await delete_with_data(bench)
+    assert bench.volumes.locate(NAME) == bench.path
+    assert (bench.path / "file").read_text() == "x"
+    bench.path.rename(bench.volumes.trash_path(NAME, REPLACED, 0))
+    assert bench.volumes.locate(NAME) is None, "data that a restore has replaced never return by themselves"
+
+
+@pytest.mark.parametrize("is_disk_low", [False, True])
+async def test_deleted_volumes_are_kept_unless_the_disk_is_low(
+    bench: Bench, is_disk_low: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("kubelet.volumes.standard.MIN_FREE", float(is_disk_low))
+    await delete_with_data(bench)
+    year = 365 * 86_400
+    expired = bench.volumes.trash_path("pvc-2", REPLACED, bench.clock.now() - year)
+    expired.mkdir()
+    expiring = asyncio.create_task(bench.folders.expire_trash(year))
+    await bench.clock.sleep(3 * PURGE_PERIOD)
+    await until(lambda: len(list(bench.volumes.trash.iterdir())) == (0 if is_disk_low else 1))
+    expiring.cancel()
+    assert [entry.volume for entry in bench.volumes.trashed()] == ([] if is_disk_low else [NAME])
+
+
+async def test_disk_pressure_empties_the_trash_only_on_the_same_filesystem(bench: Bench, tmp_path: Path) -> None:
+    await delete_with_data(bench)
+    assert not await bench.folders.reclaim(Path("/proc"))
+    assert await bench.folders.reclaim(tmp_path)
+    assert not list(bench.volumes.trash.iterdir())
 
 
 async def test_what_was_never_given_to_anybody_goes_only_if_it_is_empty(bench: Bench) -> None:

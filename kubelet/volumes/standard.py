@@ -1,0 +1,151 @@
+"""The on-disk layout of a node's `standard` volumes, shared by the kubelet and `skiff volumes`, `backup` and `restore`.
+
+    pvc-UID/                        the data of a volume
+    .claims/pvc-UID                 the PVC that last used it, as JSON
+    .trash/TIME.REASON.pvc-UID/     a deleted volume, or the data that a restore replaced
+
+A volume is found by its name, not by the immutable path in its PersistentVolume, so the directory can be moved.
+All methods block, and raise OSError.
+"""
+
+import re
+import shutil
+from collections.abc import Callable
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from apimachinery import Obj
+from component_base.durability import sync_directory
+from component_base.shared_trees import remove_tree
+from kubeclient.agreements.node_folders import PROVISIONER, VOLUME_NAME
+from kubeclient.agreements.volumes import PROVISIONED_BY
+
+#: The directory's name below the kubelet's root, unless --volumes-dir is given.
+DEFAULT_DIRECTORY = "node-folders"
+DELETED, REPLACED = "deleted", "replaced"
+#: The trash is emptied early while less than this fraction of the filesystem is free; the default eviction threshold.
+MIN_FREE = 0.10
+_TRASH_ENTRY = re.compile(rf"(\d+)\.({DELETED}|{REPLACED})\.({VOLUME_NAME.pattern})")
+
+
+def is_standard(volume: Obj) -> bool:
+    """Returns whether a PersistentVolume was created by the provisioner of the class `standard`."""
+    annotations = volume["metadata"].get("annotations") or {}
+    return annotations.get(PROVISIONED_BY) == PROVISIONER and "local" in volume["spec"]
+
+
+class ClaimRecord(msgspec.Struct, frozen=True):
+    """What is needed to recognize a volume and create its PVC again after the API objects are gone."""
+
+    namespace: str = ""
+    name: str = ""
+    size: str = "1Gi"
+    storage_class: str = "standard"
+
+    @classmethod
+    def of(cls, volume: Obj) -> "ClaimRecord":
+        """Returns the record for a PersistentVolume."""
+        spec = volume["spec"]
+        claim = spec.get("claimRef") or {}
+        size = spec["capacity"]["storage"]
+        return cls(claim.get("namespace", ""), claim.get("name", ""), size, spec.get("storageClassName", ""))
+
+    def __str__(self) -> str:
+        return f"{self.namespace}/{self.name}" if self.name else "<unknown>"
+
+
+class TrashEntry(msgspec.Struct, frozen=True, order=True):
+    #: Seconds since the epoch.
+    time: int
+    reason: str
+    volume: str
+    path: Path
+
+
+class StandardVolumes:
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.claims = directory / ".claims"
+        self.trash = directory / ".trash"
+
+    def names(self) -> list[str]:
+        """Returns the names of the volumes that are not in the trash."""
+        return sorted(path.name for path in self.directory.glob("pvc-*") if VOLUME_NAME.fullmatch(path.name))
+
+    def claim(self, volume: str) -> ClaimRecord:
+        """Returns the PVC that last used a volume, or an empty record."""
+        try:
+            return msgspec.json.decode((self.claims / volume).read_bytes(), type=ClaimRecord)
+        except (FileNotFoundError, msgspec.DecodeError):
+            return ClaimRecord()
+
+    def record_claim(self, volume: str, claim: ClaimRecord) -> None:
+        with suppress(OSError):  # pods must also start on a full disk; the next mount writes it again
+            if self.claim(volume) != claim:
+                self.claims.mkdir(exist_ok=True)
+                (self.claims / volume).write_bytes(msgspec.json.encode(claim))
+
+    def locate(self, volume: str) -> Path | None:
+        """Returns the directory of a volume that exists in the API, or None if its data are not here.
+
+        A deleted volume is taken out of the trash: a restore has brought its PersistentVolume back.
+        """
+        if not VOLUME_NAME.fullmatch(volume):
+            return None
+        path = self.directory / volume
+        if not path.exists():
+            deleted = [entry for entry in self.trashed() if (entry.volume, entry.reason) == (volume, DELETED)]
+            if not deleted:
+                return None
+            self.undelete(deleted[-1], volume)
+        return path
+
+    def trashed(self) -> list[TrashEntry]:
+        """Returns the contents of the trash, oldest first."""
+        matches = filter(None, (_TRASH_ENTRY.fullmatch(path.name) for path in self.trash.glob("*")))
+        return sorted(TrashEntry(int(match[1]), match[2], match[3], self.trash / match[0]) for match in matches)
+
+    def trash_path(self, volume: str, reason: str, now: float) -> Path:
+        """Returns an unused path in the trash."""
+        while (path := self.trash / f"{int(now)}.{reason}.{volume}").exists():
+            now += 1
+        return path
+
+    def delete(self, volume: str, now: float) -> None:
+        """Moves a volume to the trash."""
+        self.trash.mkdir(mode=0o700, exist_ok=True)
+        (self.directory / volume).rename(self.trash_path(volume, DELETED, now))
+        sync_directory(self.directory)
+
+    def undelete(self, entry: TrashEntry, volume: str) -> None:
+        entry.path.rename(self.directory / volume)
+        sync_directory(self.directory)
+
+    def is_disk_low(self) -> bool:
+        usage = shutil.disk_usage(self.directory)
+        return usage.free < MIN_FREE * usage.total
+
+    def purge(self, is_due: Callable[[TrashEntry], bool]) -> list[TrashEntry]:
+        """Permanently removes the entries of the trash that are due, oldest first, and returns them."""
+        for leftover in self.trash.glob("purging.*"):
+            remove_tree(leftover)
+        purged = []
+        for entry in filter(is_due, self.trashed()):
+            if entry.path.is_symlink():
+                entry.path.unlink()
+            else:
+                self._remove(entry.path)
+            purged.append(entry)
+        remaining = {*self.names(), *(entry.volume for entry in self.trashed())} if purged else set()
+        for entry in purged:
+            if entry.volume not in remaining:
+                (self.claims / entry.volume).unlink(missing_ok=True)
+        return purged
+
+    def _remove(self, path: Path) -> None:
+        # Renamed first, so that a partly removed volume cannot be undeleted. With no space left even that may fail.
+        with suppress(OSError):
+            path = path.rename(path.with_name(f"purging.{path.name}"))
+        remove_tree(path)

@@ -188,6 +188,12 @@ test-streams: .venv/.ready        ## checksums of 300 MB through exec, attach, c
 test-autoscaling: .venv/.ready    ## one pod with work becomes five, and one again (root, two minutes)
 	SKIFF_TEST_AUTOSCALING=1 $(PYTEST) -q -s tests/e2e/test_autoscaling.py
 
+.PHONY: test-backup
+test-backup: TOOLS ?= build/backup-tools
+test-backup: .venv/.ready         ## PostgreSQL with 200 MB is backed up to S3 and restored on another host; restores with three nodes (root, five minutes). TOOLS=conda environment with postgresql and seaweedfs, else micromamba creates it
+	@[ -d $(TOOLS) ] || micromamba create -y -q -p $(abspath $(TOOLS)) -c conda-forge postgresql seaweedfs
+	SKIFF_TEST_BACKUP=$(abspath $(TOOLS)) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_disaster_recovery.py $(if $(ONLY),-k '$(ONLY)')
+
 test-csi: .venv/.ready            ## SOURCES=folder of kubernetes-csi's repositories: its sidecars and its driver on a cluster (root, five minutes)
 	SKIFF_TEST_CSI=$(SOURCES) $(PYTEST) -q -o faulthandler_timeout=0 tests/e2e/test_csi_drivers.py
 

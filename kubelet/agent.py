@@ -41,8 +41,8 @@ from kubelet.volumes.csi.mounting import CsiVolumes
 from kubelet.volumes.csi.registry import Drivers, NodeInfo, VolumeLimits
 from kubelet.volumes.grants import Grants
 from kubelet.volumes.node_folders import NodeFolders
-from kubelet.volumes.standard import DEFAULT_DIRECTORY, StandardVolumes
 from kubelet.volumes.setup import PodVolumes
+from kubelet.volumes.standard import DEFAULT_DIRECTORY, StandardVolumes
 from kubelet.volumes.usage import VolumeMeter
 
 

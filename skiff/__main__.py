@@ -15,12 +15,13 @@ from skiff.pipes import accept_lost_readers
 NAMES = (
     "up", "down", "delete", "dev", "envtest", "upgrade", "install", "uninstall", "status", "doctor", "logs", "backup",
     "restore", "certs", "image", "kubeconfig", "token", "join", "node", "dashboard", "addons", "service",
+    "volumes",
 )  # fmt: skip
 #: Where those are that have no module of their own name. Only the requested one is imported, so that `skiff status`
 #: does not load what `skiff up` needs.
 PLACES = {
     "delete": "down:delete", "uninstall": "install:uninstall", "status": "lifecycle:show_status",
-    "doctor": "lifecycle:doctor", "logs": "lifecycle:logs", "restore": "backup:restore",
+    "doctor": "lifecycle:doctor", "logs": "lifecycle:logs",
 }  # fmt: skip
 
 #: Minikube's words for two of them.

@@ -139,21 +139,29 @@ class EncryptedStore(EtcdClient):
             return PLAIN.open(kv.value, kv.key)
         status = "Unknown"
         try:
-            found = await self._open(providers, kv)
+            found = await _open(self._chosen, providers, kv.key, kv.value)
             status = "OK"
             return found
         finally:
             _count(kv.key, status, "from_storage", providers.name_of(kv.value))
 
-    async def _open(self, providers: Providers, kv: KeyValue) -> tuple[bytes, bool]:
-        try:
-            return providers.open(kv.value, kv.key)
-        except Locked as locked:
-            await self._chosen.unlock(locked)
-        try:
-            return providers.open(kv.value, kv.key)
-        except Locked as locked:
-            raise Unreadable(f"the key of {locked} was forgotten") from None
+
+async def plain_json(key: bytes, value: bytes, chosen: Chosen) -> bytes:
+    """Returns a value from a snapshot of the datastore as JSON. Raises Unreadable."""
+    providers = chosen.rules.of(*resource_of(key.decode())) or PLAIN
+    plain, _ = await _open(chosen, providers, key, value)
+    return _converted(key, plain)
+
+
+async def _open(chosen: Chosen, providers: Providers, key: bytes, value: bytes) -> tuple[bytes, bool]:
+    try:
+        return providers.open(value, key)
+    except Locked as locked:
+        await chosen.unlock(locked)
+    try:
+        return providers.open(value, key)
+    except Locked as locked:
+        raise Unreadable(f"the key of {locked} was forgotten") from None
 
 
 def _count(key: bytes, status: str, kind: str, provider: str) -> None:

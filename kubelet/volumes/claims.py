@@ -57,7 +57,9 @@ def is_claimed(pod: Pod, volume: Volume) -> bool:
     return bool(claim_name(pod, volume)) or volume.csi is not None or volume.nfs is not None
 
 
-async def find_claimed(api: Api, pod: Pod, node: NodeFacts, csi: CsiVolumes, disks: Disks, standard: StandardVolumes | None = None) -> dict[str, ClaimedVolume]:
+async def find_claimed(
+    api: Api, pod: Pod, node: NodeFacts, csi: CsiVolumes, disks: Disks, standard: StandardVolumes | None = None
+) -> dict[str, ClaimedVolume]:
     """By the names of its volumes; mounts disks, NFS and CSI volumes first, side by side. Raises VolumeError and
     StatusError once all others are mounted.
     """
@@ -77,7 +79,9 @@ async def find_claimed(api: Api, pod: Pod, node: NodeFacts, csi: CsiVolumes, dis
     return found
 
 
-async def _find(api: Api, pod: Pod, volume: Volume, node: NodeFacts, csi: CsiVolumes, disks: Disks, standard: StandardVolumes | None) -> ClaimedVolume:
+async def _find(
+    api: Api, pod: Pod, volume: Volume, node: NodeFacts, csi: CsiVolumes, disks: Disks, standard: StandardVolumes | None
+) -> ClaimedVolume:
     if volume.csi is not None:
         return await _bring(csi, pod, of_pod(pod, volume))
     if volume.nfs is not None:

@@ -5,8 +5,8 @@ restarted kubelet continues with them. Only entries of the volumes directory tha
 """
 
 import asyncio
-import logging
 import errno
+import logging
 from collections.abc import Callable
 from pathlib import Path
 
@@ -30,7 +30,13 @@ PURGE_PERIOD = 30.0
 
 class NodeFolders:
     def __init__(
-        self, volumes: StandardVolumes, node: str, api: Api, clock: Clock, mounter: Mounts, in_use: Callable[[str], bool]
+        self,
+        volumes: StandardVolumes,
+        node: str,
+        api: Api,
+        clock: Clock,
+        mounter: Mounts,
+        in_use: Callable[[str], bool],
     ) -> None:
         """`in_use` returns whether a pod of this node uses the folder at this path."""
         self.place = volumes.directory

@@ -133,7 +133,9 @@ class PodVolumes:
         claims = {volume.name for volume in used if is_claimed(pod, volume)}
         if pod.uid not in self._claimed or self._csi.is_due(pod.uid) or claims - self.claimed(pod.uid).keys():
             try:
-                self._claimed[pod.uid] = await find_claimed(self._api, pod, self._node(), self._csi, self._disks, self._standard)
+                self._claimed[pod.uid] = await find_claimed(
+                    self._api, pod, self._node(), self._csi, self._disks, self._standard
+                )
                 if self._claimed[pod.uid]:
                     self.news.set()
             except failures() as error:  # also without an apiserver: containers can restart with what is mounted

@@ -1,95 +1,240 @@
-"""`skiff backup` and `skiff restore`: the cluster's store, keys and settings in one file."""
+"""`skiff backup`: writes, schedules and lists backups."""
 
 import asyncio
+import os
+import shutil
+from contextlib import suppress
 from pathlib import Path
 
 import click
 import msgspec
 
+from apimachinery import timestamps
 from component_base.clock import SystemClock
-from skiff.cluster.backup import archive as backups
+from component_base.durability import make_directories
+from component_base.shared_trees import disk_usage
+from kubeclient.kubeconfig import KubeConfigError
+from skiff.cluster import workflow
+from skiff.cluster.backup import archive, catalog, datastore, journal, retention, schedules
+from skiff.cluster.backup.node_backup import BackupRun
+from skiff.cluster.backup.restic import INCOMPLETE, Access, Restic
+from skiff.cluster.backup.schedules import RepositorySchedule, backup_lock
 from skiff.cluster.config import schedule, settings
-from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout
-from skiff.cluster.host import preflight
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import storage
 from skiff.cluster.supervisor import launch
+from skiff.cluster.workflow import Say
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.token import control_plane, seconds_of
+from skiff.ctl.printing.columns import show
 
 SHORTEST_SECONDS = 300.0
+REPOSITORY = click.option(
+    "--repository",
+    default="",
+    metavar="LOCATION",
+    help="restic repository: a directory, or s3:https://HOST/BUCKET with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.",
+)
+PASSWORD_FILE = click.option(
+    "--password-file",
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    envvar="RESTIC_PASSWORD_FILE",
+    help="File with the repository's password. Default: $RESTIC_PASSWORD_FILE or $RESTIC_PASSWORD.",
+)
 
 
-@click.command(short_help="save the cluster's store, keys and settings in one file")
+@click.command(short_help="back up the datastore and keys, and optionally volumes and images")
 @click.argument("file", type=click.Path(path_type=Path), required=False)
 @STATE_DIR
-@click.option("--every", default="", metavar="TIME", help="Save as often into the folder FILE; `never` ends it.")
-@click.option("--keep", default=7, show_default=True, type=click.IntRange(1), help="How many of these to keep.")
-@click.option("--scheduled", is_flag=True, hidden=True, help="What the supervisor runs when a backup is due.")
-def backup(file: Path | None, state_dir: Path, every: str, keep: int, scheduled: bool) -> None:
-    """Save the running cluster in FILE. Run it on a master; an older FILE is replaced.
+@REPOSITORY
+@PASSWORD_FILE
+@click.option("--every", default="", metavar="TIME", help="Schedule backups at this interval; `never` turns them off.")
+@click.option(
+    "--keep",
+    default=schedule.DEFAULT_KEEP,
+    show_default=True,
+    type=click.IntRange(1),
+    help="Scheduled backups to keep.",
+)
+@click.option("--list", "lists", is_flag=True, help="List the scheduled backup files, or the backups in --repository.")
+@click.option("--now", is_flag=True, help="Run this node's scheduled backup to its repository immediately.")
+@click.option("--scheduled", is_flag=True, hidden=True, help="What the supervisor runs when a backup file is due.")
+def backup(
+    file: Path | None,
+    state_dir: Path,
+    repository: str,
+    password_file: Path | None,
+    every: str,
+    keep: int,
+    lists: bool,
+    now: bool,
+    scheduled: bool,
+) -> None:
+    """Back up the running cluster.
 
-    FILE holds the cluster's keys: who can read it can do everything in the cluster. The contents of volumes are not in
-    it.
+    FILE gets the datastore, keys and settings, unencrypted, but no volumes. A repository also gets this node's volumes
+    and locally built images, incrementally and encrypted; run the command on every node that has volumes.
+
+    Exit code 3 means that a backup was written, but lacks what the output names.
 
     \b
     skiff backup /backups/monday.tar
     skiff backup --every 6h --keep 28 /backups
+    skiff backup --repository /mnt/nas/skiff --password-file pw --every 24h
     """
-    progress = Progress(SystemClock())
-    layout, wanted = control_plane(state_dir)
+    layout, say = Layout.of(state_dir), Progress(SystemClock()).say
+    if sum(map(bool, (every, lists, now))) > 1 or (file and (repository or lists or now)) or (now and repository):
+        stop("these options cannot be combined; see `skiff backup --help`", 2)
     try:
-        if every:
-            return _plan(wanted, layout, file, every, keep)
-        if scheduled and wanted.backups is not None:
-            file = schedule.file_for(wanted.backups, SystemClock().now())
-        if file is None:
-            stop("name a file; see `skiff backup --help`", 2)
-        file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        backups.save(wanted, layout, file, progress.say)
-        if scheduled and wanted.backups is not None:
-            schedule.drop_oldest(wanted.backups, SystemClock().now())
+        if now:
+            exit_if_incomplete("backup", _run_repository_schedule(layout, say))
+        elif repository and every == "never":
+            with backup_lock(layout, say):
+                layout.backup_repository.unlink(missing_ok=True)
+            click.echo("Scheduled backups to the repository are off; existing backups stay.")
+        elif repository and lists:
+            _list_repository(Restic(Access.of(repository, password_file), None, say))
+        elif repository:
+            _use_repository(layout, Access.of(repository, password_file), every, keep, say)
+        elif lists:
+            _list_files(layout)
+        elif every:
+            _schedule_files(layout, file, every, keep, say)
+        elif scheduled:
+            _run_file_schedule(*control_plane(state_dir), say)
+        else:
+            _write_file(*control_plane(state_dir), file, say)
     except OSError as error:
-        stop(f"{file} cannot be written: {error.strerror or error}")
-    progress.say(f"{file} is written; keep it as safe as the cluster's keys, which are in it")
+        stop(f"{file or 'the backup'} cannot be written: {error}")
 
 
-def _plan(wanted: ClusterSettings, layout: Layout, folder: Path | None, every: str, keep: int) -> None:
-    """The supervisor reads the settings when it starts, so it starts again; its services go on."""
-    planned = None
-    if every != "never":
-        if folder is None or folder.is_file():
-            stop("--every: name a folder for the files; see `skiff backup --help`", 2)
-        seconds = seconds_of("--every", every, 2)
-        if seconds < SHORTEST_SECONDS:
-            stop("--every: the shortest time is 5m", 2)
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        planned = schedule.Backups(
-            folder=str(folder.absolute()), node=wanted.node_name, every_seconds=seconds, keep=keep
-        )
-    settings.save(layout.settings, msgspec.structs.replace(wanted, backups=planned))
+def exit_if_incomplete(operation: str, problems: list[str]) -> None:
+    if problems:
+        stop("\n  ".join([f"the {operation} is incomplete:", *problems]), INCOMPLETE)
+
+
+def _write_file(layout: Layout, config: ClusterSettings, file: Path | None, say: Say) -> None:
+    if file is None or file.is_dir():
+        stop("name a file, or pass --repository; see `skiff backup --help`", 2)
+    make_directories(file.absolute().parent)
+    if datastore.save(config, layout, file, say).volumes:
+        say("warning: the data of volumes are not in a backup file; --repository includes them")
+    say(f"{file} is written; keep it as safe as the cluster's keys, which are in it")
+
+
+def _run_file_schedule(layout: Layout, config: ClusterSettings, say: Say) -> None:
+    planned, clock = config.backup_schedule(layout), SystemClock()
+    if planned is None:
+        stop("scheduled backups are off; --every turns them on")
+    directory = Path(planned.folder)
+    with backup_lock(layout, say):
+        directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for leftover in schedule.leftovers(planned):
+            journal.remove(leftover)
+        # The snapshot and the archive exist at the same time, and the datastore must still be able to write.
+        shares_disk = directory.stat().st_dev == layout.state.stat().st_dev
+        if shares_disk and shutil.disk_usage(directory).free < 3 * disk_usage(layout.etcd)[0]:
+            stop(f"too little free space for a backup in {directory}; free some, or name another with --every")
+        _write_file(layout, config, schedule.file_for(planned, clock.now()), say)
+        retention.rotate_files(planned, clock.now())
+
+
+def _interval(every: str) -> float:
+    seconds = seconds_of("--every", every, 2)
+    if seconds < SHORTEST_SECONDS:
+        stop("--every: the shortest time is 5m", 2)
+    return seconds
+
+
+def _schedule_files(layout: Layout, directory: Path | None, every: str, keep: int, say: Say) -> None:
+    with workflow.lock(layout, say):
+        _, config = control_plane(layout.state)
+        planned = None
+        if every != "never":
+            name = os.path.abspath(directory) if directory else ""
+            planned = schedule.Backups(folder=name, node=config.node_name, every_seconds=_interval(every), keep=keep)
+            if directory is not None and directory.is_file():
+                stop("--every: name a directory for the files; see `skiff backup --help`", 2)
+            (directory or layout.auto_backups).mkdir(mode=0o700, parents=True, exist_ok=True)
+        settings.save(layout.settings, msgspec.structs.replace(config, backups=planned, default_backups=False))
+        _reload_schedules(layout)
+    if planned is None:
+        click.echo("Scheduled backup files are off; existing backups stay.")
+    else:
+        place = planned.folder or layout.auto_backups
+        click.echo(f"A backup every {every} in {place}; the last {keep} are kept; see `skiff status`.")
+
+
+def _reload_schedules(layout: Layout) -> None:
+    """Restarts the supervisor, which reads the schedules when it starts. Components keep running."""
     if launch.supervisor_pid(layout):
         asyncio.run(launch.replace_supervisor(layout, SystemClock()))
-    if planned is None:
-        click.echo("No more backups are made; those that are there stay.")
-    else:
-        click.echo(f"A backup each {every} in {planned.folder}; the last {keep} are kept; see `skiff status`.")
 
 
-@click.command(short_help="make the cluster's folder from a backup")
-@click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True))
-@STATE_DIR
-@click.option("--node-ip", default="", help="Address of this node; by default the earlier one if this host has it.")
-def restore(file: Path, state_dir: Path, node_ip: str) -> None:
-    """Make the state folder of a cluster from FILE, which `skiff backup` has written. `skiff up` then starts it.
-
-    The host may be another one: the node keeps its name.
-    """
-    layout, progress = Layout.of(state_dir), Progress(SystemClock())
-
+def _use_repository(layout: Layout, access: Access, every: str, keep: int, say: Say) -> None:
+    config, restic = settings.of(layout), Restic(access, layout.backup_cache / "restic", say)
+    interval = _interval(every) if every else 0.0
+    if Path(access.location).is_relative_to(storage.volumes_directory(layout)):
+        stop("--repository: it must not be inside the volumes directory", 2)
+    with backup_lock(layout, say):
+        if not interval:
+            run = BackupRun(config, layout, restic, say)
+            say(f"backup {run.run()[:8]} is in {access}")
+            return exit_if_incomplete("backup", run.problems)
+        restic.snapshots(create=True)
+        schedules.save(layout, RepositorySchedule(access=access, every_seconds=interval, keep=keep))
+    say(f"scheduled every {every}; the last {keep} are kept; the first one runs now")
     try:
-        wanted = backups.restore(file, layout, node_ip, progress.say)
-    except OSError as error:
-        stop(f"{file} cannot be restored to {layout.state}: {error.strerror or error}")
-    progress.say(f"node {wanted.node_name} with address {wanted.node_ip} is in {layout.state}")
-    progress.say("volumes that are newer than the backup keep their data on workers, in kubelet/node-folders")
-    where = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
-    click.echo(f"\nStart the cluster: {preflight.as_root(f'up{where}')}")
+        exit_if_incomplete("backup", _run_repository_schedule(layout, say))
+    finally:
+        with workflow.lock(layout, say):
+            _reload_schedules(layout)
+
+
+def _run_repository_schedule(layout: Layout, say: Say) -> list[str]:
+    """Backs up and rotates, and records the outcome for `skiff status`. Returns what the backup lacks."""
+    config = settings.of(layout)
+    with backup_lock(layout, say):
+        planned = schedules.load(layout)
+        if planned is None:
+            stop("--now: this node has no schedule; create one with --repository and --every")
+        try:
+            run = BackupRun(config, layout, Restic(planned.access, layout.backup_cache / "restic", say), say)
+            say(f"backup {run.run(planned.every_seconds)[:8]} is in {planned.access}")
+            planned = msgspec.structs.replace(planned, last=SystemClock().now(), problems=tuple(run.problems))
+            schedules.save(layout, planned)
+            run.rotate(planned.keep)
+        except (SettingsError, KubeConfigError, OSError) as error:
+            schedules.save(layout, msgspec.structs.replace(planned, problems=(str(error),)))
+            raise
+    return run.problems
+
+
+def _list_files(layout: Layout) -> None:
+    directories, rows = {layout.auto_backups}, []
+    with suppress(SettingsError):  # backups are needed most when the settings are damaged
+        if planned := settings.of(layout).backup_schedule(layout):
+            directories.add(Path(planned.folder))
+    for path in sorted(path for directory in directories for path in directory.glob("skiff-*.tar")):
+        try:
+            summary = archive.read_contents(path).summary
+            rows.append((str(path), summary.cluster_id[:8] or "-", ",".join(sorted(summary.defects)) or "-"))
+        except archive.ArchiveError:
+            rows.append((str(path), "-", "damaged"))
+    show([("FILE", "CLUSTER", "NOTES"), *rows])
+
+
+def _list_repository(restic: Restic) -> None:
+    rows = [
+        (
+            found.id[:8],
+            timestamps.format(found.time),
+            found.cluster_id[:8],
+            found.node,
+            "yes" if found.has_datastore else "no",
+            ",".join(sorted(found.defects)) or "-",
+            ",".join(sorted(found.volumes.values())) or "-",
+        )
+        for found in catalog.parse(restic.snapshots())
+    ]
+    show([("SNAPSHOT", "TIME", "CLUSTER", "NODE", "DATASTORE", "NOTES", "VOLUMES"), *rows])

@@ -11,7 +11,8 @@ import click
 from component_base.clock import SystemClock
 from kinds.parts import ages
 from skiff.cluster import health
-from skiff.cluster.config import schedule, settings
+from skiff.cluster.backup import schedules
+from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
 from skiff.cluster.host import preflight, storage, systemd
 from skiff.cluster.membership import leaders
@@ -56,8 +57,8 @@ def show_status(state_dir: Path) -> None:
             show([("LEADS", "ON", "REMARK"), *((each.service, each.name, each.remark or "-") for each in found)])
     for expiry in certificates.expiries(layout, clock)[:1]:
         click.echo(f"\nThe first certificate to end is {expiry.name}, in {expiry.days:.0f} days.")
-    if wanted is not None and wanted.backups is not None:
-        click.echo(_last_backup(wanted.backups, now))
+    for finding in schedules.inspect(wanted, layout, now) if wanted is not None else ():
+        click.echo(f"{finding.subject.capitalize()}: {finding.detail}{'' if finding.ok else f'; {finding.advice}'}.")
     for finding in health.inspect_node(layout):
         if finding.fatal:
             stop(finding.advice)
@@ -68,15 +69,6 @@ def show_status(state_dir: Path) -> None:
         stop("the supervisor is not running, so nothing is restarted; run `skiff up`")
     if any(row[1] != "ready" for row in rows):
         raise SystemExit(1)
-
-
-def _last_backup(wanted: schedule.Backups, now: float) -> str:
-    made = schedule.made(wanted, now)
-    if not made:
-        return f"There is no backup in {wanted.folder} yet. If this lasts, `skiff logs supervisor` shows why."
-    age, path = now - made[-1][0], made[-1][1]
-    late = "; the next is late, `skiff logs supervisor` shows why" if age > 1.5 * wanted.every_seconds else ""
-    return f"The last backup, {path}, is {ages.human(age)} old{late}."
 
 
 @click.command(short_help="look at this host, and its cluster, for what is wrong")
@@ -94,6 +86,7 @@ def doctor(state_dir: Path) -> None:
     found = preflight.inspect_host(wanted is None or wanted.pods)
     if wanted is not None and os.access(layout.pki, os.R_OK):
         found += health.inspect_cluster(wanted, layout, SystemClock())
+        found += schedules.inspect(wanted, layout, SystemClock().now())
     if os.geteuid() == 0:
         found += health.inspect_node(layout)
     for finding in found:

@@ -18,7 +18,8 @@ from component_base.rpc import RpcError
 from cri_shim.entry import check_docker
 from cri_shim.images.built_in import TOOLBOX_IMAGE
 from skiff.cluster import workflow
-from skiff.cluster.backup.archive import check_finished
+from skiff.cluster.backup import volume_data
+from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import plan, settings, user_kubeconfig
 from skiff.cluster.config.settings import DEFAULT_STATE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.config.user_kubeconfig import CONTEXT
@@ -88,6 +89,11 @@ PODS = click.option(
     help="What runs the pods: our CRI shim on containerd (shim) or on this host's Docker, or containerd's own plugin.",
 )
 @PODS
+@click.option(
+    "--volumes-dir",
+    type=click.Path(file_okay=False, resolve_path=True),
+    help="Directory for `standard` volumes of a new cluster. `skiff volumes move` changes it later, on any node.",
+)
 @REGISTRY_MIRROR
 @click.option(
     "--load-balancer-pool",
@@ -222,6 +228,9 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
     merged = preflight.located(settings.merge(existing, wanted, frozenset(changed)), addresses)
     if "extra_config" in given or launch.stale(layout):
         check_extra_flags(merged.extra_config, plan.processes(merged, layout), launch.supervisor_pid(layout) != 0)
+    if existing is None and merged.volumes_dir:
+        volume_data.check_dedicated(Path(merged.volumes_dir))
+        volume_data.make_private(Path(merged.volumes_dir))
     if merged.role == "worker":
         return merged
     return msgspec.structs.replace(merged, server=merged.url(merged.ports.apiserver))

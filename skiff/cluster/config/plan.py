@@ -276,6 +276,8 @@ def kubelet(settings: ClusterSettings, layout: Layout) -> Process:
             # Renewed four times within it: twice in the 50 seconds after which a silent node is given up. On a host
             # that is the only one, this halves what an idle cluster writes to the disk.
             flags.append("--node-lease-duration-seconds=80")
+    if settings.volumes_dir:
+        flags.append(f"--volumes-dir={settings.volumes_dir}")
     if labels:
         flags.append(f"--node-labels={labels}")
     probe = Probe(url="http://127.0.0.1:10248/healthz")

@@ -1,4 +1,4 @@
-"""Regular backups: when the next one is due, and which old ones are deleted.
+"""Computes when the next scheduled backup is due.
 
 The times come from the files themselves, so they are also known after the host was off.
 """
@@ -9,9 +9,14 @@ from pathlib import Path
 
 import msgspec
 
+#: The schedule of a control-plane node on which none was configured.
+DEFAULT_SECONDS, DEFAULT_KEEP = 12 * 3600.0, 7
+#: Seconds after the supervisor's start during which backups would compete with starting pods.
+DEFAULT_DELAY = 600.0
+
 
 class Backups(msgspec.Struct, frozen=True, kw_only=True):
-    """`keep`: how many backups of this node stay in `folder`, which masters may share. The oldest are deleted."""
+    """`keep`: how many backups of this node stay in `folder`, which nodes may share; "" is the default one."""
 
     folder: str
     node: str
@@ -46,7 +51,30 @@ def next_time(wanted: Backups, now: float) -> float:
     return earlier[-1][0] + wanted.every_seconds if earlier else 0.0
 
 
-def drop_oldest(wanted: Backups, now: float) -> None:
-    """Deletes the oldest backups, so that `keep` are left. Raises OSError."""
-    for _, path in made(wanted, now)[: -wanted.keep]:
-        path.unlink(missing_ok=True)
+def leftovers(wanted: Backups) -> list[Path]:
+    """Returns the temporary directories of this node's interrupted backups."""
+    return list(Path(wanted.folder).glob(f".{_beginning(wanted)}????????T??????Z.tar.*"))
+
+
+class Timing(msgspec.Struct, frozen=True, kw_only=True):
+    """The part of a repository's schedule that the supervisor reads."""
+
+    every_seconds: float
+    #: The time of the last backup, in seconds since the epoch.
+    last: float = 0.0
+
+
+def read_timing(path: Path) -> Timing | None:
+    """Returns None if there is no readable schedule; `skiff doctor` reports a damaged one."""
+    try:
+        return msgspec.json.decode(path.read_bytes(), type=Timing)
+    except (OSError, msgspec.DecodeError):
+        return None
+
+
+def next_repository_time(path: Path, now: float) -> float:
+    """Like `next_time`, for the schedule in this file. Infinite once that is removed."""
+    timing = read_timing(path)
+    if timing is None:
+        return float("inf")
+    return timing.last + timing.every_seconds if timing.last <= now else 0.0

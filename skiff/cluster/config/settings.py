@@ -20,7 +20,7 @@ from apimachinery.names import dns1123_subdomain
 from component_base.hosts import authority
 from kinds.networking.service_ranges import Network
 from kubeclient.agreements.load_balancers import Pool
-from skiff.cluster.config.schedule import Backups
+from skiff.cluster.config.schedule import DEFAULT_KEEP, DEFAULT_SECONDS, Backups
 
 DEFAULT_STATE = Path("/var/lib/skiff")
 #: The kernel limits unix socket paths to 107 bytes, and the longest name below `run` takes 60.
@@ -69,6 +69,13 @@ class Layout:
         self.supervisor_pid = run / "supervisor.pid"
         #: Here until a restore has ended.
         self.unfinished = state / "restore.part"
+        self.move_journal = state / "move-journal.json"
+        #: What restores have replaced, and the images that the next start loads.
+        self.before_restore, self.restored_images = state / "before-restore", state / "restored-images"
+        self.auto_backups = state / "auto-backups"
+        #: The schedule and credentials of backups to a repository, and restic's cache.
+        self.backup_repository, self.backup_cache = state / "backup-repository.json", state / "backup-cache"
+        self.default_volumes = self.kubelet / "node-folders"
 
     @classmethod
     def of(cls, state_dir: Path) -> "Layout":
@@ -85,7 +92,9 @@ class Layout:
         """All files and folders of skiff. The settings are the last, so that an interrupted removal can be repeated."""
         first = self.pki, self.kubeconfigs, self.etcd, self.kubelet, self.containerd_root, self.containerd_config
         others = self.cni_configuration, self.shim, self.builds, self.code_cache, self.unfinished, self.run, self.logs
-        return *first, *others, self.settings
+        backups = self.auto_backups, self.backup_repository, self.backup_cache
+        restores = self.move_journal, self.before_restore, self.restored_images
+        return *first, *backups, *restores, *others, self.settings
 
     @property
     def host_record(self) -> Path:
@@ -163,6 +172,8 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     metrics: Literal["host", "pods"] = "host"  # from where those of scheduler, controller manager and proxy can be read
     extra_config: Mapping[str, str] = {}  # further flags of services: `SERVICE.FLAG` -> value
     backups: Backups | None = None  # made at regular times by this host
+    default_backups: bool = True  # whether the default schedule applies without `backups`
+    volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
 
     @property
     def dns_ip(self) -> str:
@@ -192,6 +203,15 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     def node_cidr_mask_ipv6(self) -> int:
         """Upstream's /64 if the range is that large, otherwise parts for 256 nodes."""
         return max(64, *(one.prefixlen + 8 for one in ranges(self.pod_cidr) if one.version == 6), 0)
+
+    def backup_schedule(self, layout: Layout) -> Backups | None:
+        """Returns the schedule of this node's backup files, or None if it writes none."""
+        default = str(layout.auto_backups)
+        if self.backups is not None:
+            return msgspec.structs.replace(self.backups, folder=self.backups.folder or default)
+        if self.default_backups and self.role == "control-plane" and not self.etcd_servers:
+            return Backups(folder=default, node=self.node_name, every_seconds=DEFAULT_SECONDS, keep=DEFAULT_KEEP)
+        return None
 
     def url(self, port: int) -> str:
         return f"https://{authority(self.node_ip, port)}"
@@ -237,6 +257,8 @@ def validate(settings: ClusterSettings) -> ClusterSettings:
         Pool(settings.load_balancer_pool)
     except ValueError as error:
         raise SettingsError(f"--load-balancer-pool: {error}") from error
+    if "kubelet.volumes-dir" in settings.extra_config:  # backups would not find the volumes
+        raise SettingsError("--extra-config: use `skiff volumes move` instead of kubelet.volumes-dir")
     check_mirrors(settings.registry_mirrors)
     if settings.registry_mirrors and settings.container_runtime == "docker":
         raise SettingsError('--registry-mirror: Docker has "registry-mirrors" in /etc/docker/daemon.json instead')
@@ -264,6 +286,8 @@ def merge(existing: ClusterSettings | None, wanted: ClusterSettings, given: froz
         if name in FIXED and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
             flag = "--" + name.replace("_", "-")
             raise SettingsError(f"{flag}: this cluster has {old}; {PURGE} must come first to make one with {new}")
+        if name == "volumes_dir" and old != new:
+            raise SettingsError(f"--volumes-dir is for a new node; run `skiff volumes move {new}` instead")
         if name == "registry_mirrors":
             # Mirrors of other registries stay. An empty URL removes the mirror that a registry has.
             new = {registry: url for registry, url in {**old, **new}.items() if url or registry not in old}

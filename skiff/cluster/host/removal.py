@@ -50,7 +50,7 @@ def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:
     with contextlib.suppress(SettingsError):
         volumes = storage.volumes_directory(layout)
         if str(volumes.resolve()) not in record.of_other_nodes(layout, record.VOLUMES):  # a copied node shares it
-            entries[volumes] = ("pvc-*", ".skiff-*")
+            entries[volumes] = ("pvc-*", ".skiff-*", ".claims", ".trash", ".incoming")
     return entries
 
 

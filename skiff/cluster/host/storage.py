@@ -26,7 +26,11 @@ RECOVER = (
 
 
 def volumes_directory(layout: Layout) -> Path:
-    return layout.kubelet / "node-folders"
+    """Returns the directory of `standard` volumes; the default one if the settings are missing or damaged."""
+    try:
+        return Path(settings.of(layout).volumes_dir or layout.default_volumes)
+    except SettingsError:
+        return layout.default_volumes
 
 
 def data_directories(layout: Layout) -> list[Path]:

@@ -13,7 +13,7 @@ from component_base.pki import spki_hash, write_private
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
-from skiff.cluster.backup.archive import check_finished
+from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import directories, preflight, record, storage

@@ -14,6 +14,7 @@ from cri_shim.images.image_store import open_images
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import bootstrap_objects
+from skiff.cluster.backup.images import import_restored
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import versions
 from skiff.cluster.pki import worker_certificates
@@ -102,6 +103,7 @@ async def load_own_images(wanted: ClusterSettings, layout: Layout, ready: Ready,
             if await load_into_docker(wanted.docker_socket, image):
                 say(f"image {image.name}")
             return
+        await import_restored(layout, say)
         async with open_images(f"unix://{layout.containerd_socket}") as images:
             known = {tag for image in await images.all() for tag in image.tags}
             if wanted.container_runtime == "containerd" and DEFAULT_PAUSE_IMAGE not in known:

@@ -7,7 +7,7 @@ Each command runs in a process of its own, so that its modules do not stay in th
 import asyncio
 import logging
 import sys
-from collections.abc import Coroutine
+from collections.abc import Callable, Coroutine
 from functools import partial
 
 from component_base.clock import Clock
@@ -36,8 +36,12 @@ def all_of(wanted: ClusterSettings, layout: Layout, clock: Clock, finish: bool) 
     ]
     if finish:
         found.append(finish_start(layout, clock))
-    if wanted.backups is not None:
-        found.append(back_up(wanted.backups, layout, clock))
+    if files := wanted.backup_schedule(layout):
+        found.append(back_up(files, layout, clock, delay=0 if wanted.backups else schedule.DEFAULT_DELAY))
+    if timing := schedule.read_timing(layout.backup_repository):
+        next_time = partial(schedule.next_repository_time, layout.backup_repository)
+        delay = min(schedule.DEFAULT_DELAY, timing.every_seconds)
+        found.append(_repeat_backup("--now", next_time, timing.every_seconds, delay, layout, clock))
     return found
 
 
@@ -57,15 +61,24 @@ async def finish_start(layout: Layout, clock: Clock) -> None:
         await clock.sleep(RETRY_SECONDS)
 
 
-async def back_up(wanted: schedule.Backups, layout: Layout, clock: Clock) -> None:
-    """Makes backups for ever. After a failure it tries again after a tenth of the time between two backups."""
+async def back_up(files: schedule.Backups, layout: Layout, clock: Clock, delay: float = 0) -> None:
+    """Writes backup files forever, the first after `delay` seconds at the earliest."""
+    await _repeat_backup("--scheduled", partial(schedule.next_time, files), files.every_seconds, delay, layout, clock)
+
+
+async def _repeat_backup(
+    flag: str, next_time: Callable[[float], float], interval: float, delay: float, layout: Layout, clock: Clock
+) -> None:
+    """Runs `skiff backup FLAG` whenever it is due. A failed backup is retried after a tenth of the interval."""
+    if delay:
+        await clock.sleep(delay)
     tried = float("-inf")
     while True:
         now, since = clock.now(), clock.monotonic() - tried
-        left = max(schedule.next_time(wanted, now) - now, wanted.every_seconds / 10 - since)
+        left = max(next_time(now) - now, interval / 10 - since)
         if left <= 0:
             tried = clock.monotonic()
-            await _run(layout, "backup", "--scheduled")
+            await _run(layout, "backup", flag)
         else:
             await clock.sleep(min(LOOK_SECONDS, left))
 

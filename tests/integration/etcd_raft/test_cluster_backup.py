@@ -148,7 +148,7 @@ def test_a_cluster_comes_back_in_another_folder_at_another_address(tmp_path: Pat
 
     done = skiff("restore", file, "--state-dir", second.state, "--node-ip", "127.0.0.2")
     assert done.exit_code == 0, done.output
-    assert "newer than the backup keep their data on workers" in done.output
+    assert "newer than the backup keep their data" in done.output
     restored = settings.load(second.settings)
     assert restored is not None
     # The host gets another address before the cluster is started for the first time.
@@ -160,6 +160,7 @@ def test_a_cluster_comes_back_in_another_folder_at_another_address(tmp_path: Pat
         with serving(second, client_port) as server, server.http() as api:
             assert api.get("/api/v1/namespaces/default/secrets/password").json()["data"] == SECRET["data"]
             assert api.get("/api/v1/namespaces/default/configmaps/settings").json()["data"] == CONFIG["data"]
+        cluster_id = ask(second, EtcdClient.status).header.cluster_id
         seen_later = ask(second, EtcdClient.revision)
     restored_values = {each.key: each.value for each in found.kvs}
     assert restored_values[b"/registry/secrets/default/password"].startswith(b"k8s:enc:aesgcm:v1:key1:")
@@ -168,9 +169,10 @@ def test_a_cluster_comes_back_in_another_folder_at_another_address(tmp_path: Pat
     assert {key: restored_values[key] for key in VALUES} == VALUES
     # The revision must jump, so that clients notice the restore and read everything again.
     assert found.revision > seen + 1_000_000
-    third = Layout.of(tmp_path / "third")
-    assert skiff("restore", file, "--state-dir", third.state, "--node-ip", "127.0.0.2").exit_code == 0
-    with running(third):
-        assert ask(third, EtcdClient.revision) > seen_later, "also after a second restore of the same file"
+    done = skiff("restore", file, "--state-dir", second.state, "--node-ip", "127.0.0.2", "--yes")
+    assert done.exit_code == 0, done.output
+    with running(second):
+        assert ask(second, EtcdClient.revision) > seen_later, "also after a second restore of the same file, in place"
+        assert ask(second, EtcdClient.status).header.cluster_id != cluster_id, "former members must be rejected"
     for key in ("ca.key", "sa.key", "etcd/ca.key"):
         assert (second.pki / key).read_bytes() == (first.pki / key).read_bytes()

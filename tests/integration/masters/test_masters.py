@@ -65,7 +65,7 @@ def test_backups_are_made_from_time_to_time_and_no_service_notices(masters: list
     files = second.folder / "backups"
     assert "the last 2 are kept" in second.skiff("backup", "--every=6h", "--keep=2", str(files)).stdout
     eventually(lambda: len(list(files.glob("skiff-m2-*.tar"))) == 1, "the first backup")
-    assert "The last backup, " in second.skiff("status").stdout
+    assert f"Datastore backups: the last, in {files}" in second.skiff("status").stdout
     assert ((second.folder / "run" / "supervisor.pid").read_text(), second.pids()) == before
 
 

@@ -10,7 +10,7 @@ import pytest
 
 from kubeclient.agreements import node_folders
 from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, PREFIX, REMOVE
-from kubelet.volumes.node_folders import PURGE_PERIOD, RETRY, NodeFolders
+from kubelet.volumes.node_folders import RETRY, NodeFolders
 from kubelet.volumes.standard import REPLACED, StandardVolumes
 from tests.quick_clock import QuickClock
 from tests.unit.kubelet.fake_api import FakeApi
@@ -90,12 +90,12 @@ async def test_deleted_volumes_are_kept_unless_the_disk_is_low(
     bench: Bench, is_disk_low: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("kubelet.volumes.standard.MIN_FREE", float(is_disk_low))
-    await delete_with_data(bench)
     year = 365 * 86_400
-    expired = bench.volumes.trash_path("pvc-2", REPLACED, bench.clock.now() - year)
+    expired = bench.volumes.trash_path("pvc-2", REPLACED, bench.clock.now())
+    bench.clock.advance(year)
+    await delete_with_data(bench)
     expired.mkdir()
     expiring = asyncio.create_task(bench.folders.expire_trash(year))
-    await bench.clock.sleep(3 * PURGE_PERIOD)
     await until(lambda: len(list(bench.volumes.trash.iterdir())) == (0 if is_disk_low else 1))
     expiring.cancel()
     assert [entry.volume for entry in bench.volumes.trashed()] == ([] if is_disk_low else [NAME])

@@ -12,9 +12,11 @@ from pathlib import Path
 import pytest
 
 from skiff.cluster.backup import archive
-from skiff.cluster.backup.archive import ArchiveError
+from skiff.cluster.backup.archive import ArchiveError, Summary
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.phases import restore
+from skiff.commands.restore import Prompts
 
 #: The store is outside the cluster, so a restore needs no snapshot.
 SAVED = ClusterSettings(node_name="a", node_ip="10.0.0.1", etcd_servers=("https://10.0.0.9:2379",))
@@ -26,12 +28,16 @@ def saved(tmp_path: Path) -> Path:
     settings.save(source / "cluster.json", SAVED)
     (source / "ca.key").write_bytes(b"secret" * 500)
     path = tmp_path / "saved"
-    archive.write_archive(path, {"cluster.json": source / "cluster.json", "pki/etcd/ca.key": source / "ca.key"})
+    archive.write_archive(
+        path, {"cluster.json": source / "cluster.json", "pki/etcd/ca.key": source / "ca.key"}, Summary()
+    )
     return path
 
 
 def restored(path: Path, folder: Path) -> ClusterSettings:
-    return archive.restore(path, Layout.of(folder), "127.0.0.2", lambda _: None)
+    layout = Layout.of(folder)
+    restore.run(layout, restore.Options(file=path, node_ip="127.0.0.2"), Prompts(True, None), lambda _: None)
+    return settings.of(layout)
 
 
 def crafted(path: Path, entry: tarfile.TarInfo, form: int = archive.FORMAT) -> Path:
@@ -53,33 +59,7 @@ def test_keys_and_settings_come_back_for_the_new_address(saved: Path, tmp_path: 
     assert settings.load(folder / "cluster.json") == wanted
     assert (folder / "pki/etcd/ca.key").read_bytes() == b"secret" * 500
     assert (folder / "pki/etcd/ca.key").stat().st_mode & 0o777 == 0o600
-    assert sorted(path.name for path in folder.iterdir()) == ["cluster.json", "pki"]
-
-
-def test_a_cluster_that_is_there_stays(saved: Path, tmp_path: Path) -> None:
-    folder = tmp_path / "new"
-    restored(saved, folder)
-    with pytest.raises(
-        SettingsError, match=r"there is a cluster in .*`skiff delete`, which deletes .* data, removes it"
-    ):
-        restored(saved, folder)
-    (folder / "cluster.json").unlink()
-    with pytest.raises(SettingsError, match="is not empty"):
-        restored(saved, folder)
-    assert (folder / "pki/etcd/ca.key").exists()
-
-
-def test_a_restore_that_was_killed_is_done_again(saved: Path, tmp_path: Path) -> None:
-    layout = Layout.of(tmp_path / "new")
-    layout.unfinished.mkdir(parents=True)
-    layout.pki.mkdir()
-    (layout.pki / "of-the-killed-one").touch()
-    with pytest.raises(SettingsError, match="was interrupted; run `skiff restore`"):
-        archive.check_finished(layout)
-    restored(saved, layout.state)
-    archive.check_finished(layout)
-    assert sorted(path.name for path in layout.state.iterdir()) == ["cluster.json", "pki"]
-    assert [path.name for path in layout.pki.iterdir()] == ["etcd"]
+    assert sorted(path.name for path in folder.iterdir()) == ["cluster.json", "kubelet", "node.json", "pki"]
 
 
 def cut(data: bytes) -> bytes:

@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from skiff.cluster.backup import archive, retention
 from skiff.cluster.config import schedule
 from skiff.cluster.config.schedule import Backups
-from skiff.cluster.config.settings import Layout
+from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.supervisor import periodic_tasks
 from tests.manual_clock import ManualClock
 
@@ -22,9 +23,9 @@ def wanted(tmp_path: Path) -> Backups:
     return Backups(folder=str(tmp_path), node="a", every_seconds=6 * HOUR, keep=2)
 
 
-def save(wanted: Backups, now: float) -> Path:
+def save(wanted: Backups, now: float, cluster: str = "ours", *defects: str) -> Path:
     path = schedule.file_for(wanted, now)
-    path.touch()
+    archive.write_archive(path, {}, archive.Summary(cluster_id=cluster, defects=frozenset(defects)))
     return path
 
 
@@ -40,8 +41,25 @@ def test_the_oldest_of_this_node_go(wanted: Backups, tmp_path: Path) -> None:
     files = [save(wanted, NOW + hours * HOUR) for hours in (0, 6, 12)]
     assert schedule.next_time(wanted, NOW + 12 * HOUR) == NOW + 18 * HOUR
     for _ in range(2):
-        schedule.drop_oldest(wanted, NOW + 12 * HOUR)
+        retention.rotate_files(wanted, NOW + 12 * HOUR)
         assert sorted(tmp_path.iterdir()) == sorted([*others, *files[1:]])
+
+
+@pytest.mark.parametrize("newer", [("other",), ("ours", "empty"), ("ours", "no-quorum")])
+def test_worse_backups_only_displace_each_other(wanted: Backups, tmp_path: Path, newer: tuple[str, ...]) -> None:
+    good = [save(wanted, NOW - 3, ""), save(wanted, NOW - 2), save(wanted, NOW - 1)]
+    worse = [save(wanted, NOW + number, *newer) for number in range(5)]
+    (damaged := schedule.file_for(wanted, NOW + 9)).touch()
+    retention.rotate_files(wanted, NOW + HOUR)
+    assert sorted(tmp_path.iterdir()) == [*good, *worse[-2:], damaged]
+
+
+def test_control_plane_nodes_have_a_schedule_by_default(tmp_path: Path) -> None:
+    layout = Layout.of(tmp_path)
+    default = Backups(folder=str(layout.auto_backups), node="a", every_seconds=12 * HOUR, keep=7)
+    assert ClusterSettings(node_name="a").backup_schedule(layout) == default
+    assert ClusterSettings(node_name="a", default_backups=False).backup_schedule(layout) is None
+    assert ClusterSettings(node_name="a", role="worker").backup_schedule(layout) is None
 
 
 async def test_a_backup_that_fails_is_tried_again_before_the_next_is_due(
@@ -74,7 +92,7 @@ async def test_backups_go_on_when_a_clock_that_was_ahead_is_set_right(
 
     async def run(_: Layout, *words: str) -> bool:
         tried.append(save(wanted, clock.now()))
-        schedule.drop_oldest(wanted, clock.now())
+        retention.rotate_files(wanted, clock.now())
         return True
 
     monkeypatch.setattr(periodic_tasks, "_run", run)

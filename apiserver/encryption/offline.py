@@ -1,0 +1,32 @@
+"""Decodes stored objects without a running apiserver, for `skiff restore --namespace`."""
+
+from collections.abc import Iterable
+from pathlib import Path
+
+import orjson
+
+from apimachinery import Obj
+from apiserver.encryption.ciphers import Unreadable
+from apiserver.encryption.keeper import Encryption, declare
+from apiserver.encryption.store import plain_json, resource_of
+from component_base.clock import SystemClock
+from component_base.flags import FlagSet
+
+__all__ = ["decode_stored", "resource_of"]
+
+
+async def decode_stored(items: Iterable[tuple[bytes, bytes]], encryption_config: Path | None) -> dict[str, Obj]:
+    """Decrypts and decodes (key, value) pairs of the datastore. Returns objects by key. Raises ValueError, OSError."""
+    flags = FlagSet("apiserver", "")
+    declare(flags)
+    encryption = Encryption(flags.parse([f"--encryption-provider-config={encryption_config or ''}"]), SystemClock())
+    objects = {}
+    try:
+        for key, value in items:
+            try:
+                objects[key.decode()] = orjson.loads(await plain_json(key, value, encryption))
+            except Unreadable as error:
+                raise ValueError(f"{key.decode()}: {error}") from error
+    finally:
+        await encryption.close()
+    return objects

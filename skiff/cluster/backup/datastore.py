@@ -1,0 +1,122 @@
+"""Writes a backup file from the running datastore, and builds a data directory from the snapshot in one."""
+
+import asyncio
+import os
+import re
+import secrets
+import subprocess
+import tempfile
+from collections.abc import Callable
+from contextlib import aclosing
+from pathlib import Path
+
+from component_base.clock import SystemClock
+from component_base.durability import sync_directory
+from component_base.rpc import RpcError
+from kubeclient.etcd3 import EtcdClient
+from skiff.cluster.backup.archive import KEYS, OWN_ENCRYPTION, SETTINGS, STORE, Summary, write_archive
+from skiff.cluster.backup.journal import DIES_WITH_PARENT
+from skiff.cluster.config import node_state, plan
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.membership import etcd_members
+from skiff.cluster.pki import encryption
+
+SNAPSHOT_SECONDS = 600.0
+#: Clients may have seen revisions after the backup's. The new ones are higher, so that clients list everything again.
+REVISIONS_AHEAD = 1_000_000_000
+#: They are also higher than all since an earlier restore, because no datastore sustains this write rate.
+REVISIONS_IN_A_SECOND = 10_000
+#: A cluster is empty if it has none of these, except for what every new cluster has.
+USER_RESOURCES = "deployments", "statefulsets", "cronjobs", "persistentvolumeclaims", "secrets", "configmaps", "pods"
+_BUILT_IN = re.compile(r"kube-(system|public|node-lease)/.*|.*/kube-root-ca\.crt|.*/default-token(-\w+)?")
+#: Finds the first UID in both JSON and protobuf.
+_UID = re.compile(rb"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
+
+def save(config: ClusterSettings, layout: Layout, file: Path, say: Callable[[str], None]) -> Summary:
+    """Writes a backup file atomically and durably. Raises SettingsError, OSError."""
+    # Listed first, since `rglob` skips directories that it may not read.
+    os.listdir(layout.pki)
+    keys = sorted(path for path in layout.pki.rglob("*") if path.is_file() and path.suffix != ".part")
+    files = {SETTINGS: layout.settings, **{f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys}}
+    if own_keys := config.extra_config.get(encryption.FLAG):
+        files[f"{KEYS}/{OWN_ENCRYPTION}"] = Path(own_keys)
+    # Next to the target, so that the last step is a rename; only the owner can read the directory.
+    with tempfile.TemporaryDirectory(prefix=f".{file.name}.", dir=file.absolute().parent) as name:
+        if config.etcd_servers:
+            say(f"the datastore is external: back it up separately ({', '.join(config.etcd_servers)})")
+            summary = Summary(cluster_id=node_state.load(layout).cluster_id, time=SystemClock().now())
+        else:
+            files[STORE] = Path(name) / STORE
+            summary = asyncio.run(_fetch_snapshot(config, layout, files[STORE]))
+            say(f"datastore: {files[STORE].stat().st_size / 1e6:.1f} MB")
+        staged = Path(name) / "archive"
+        write_archive(staged, files, summary)
+        staged.replace(file)
+    sync_directory(file.absolute().parent)
+    say(f"settings and {len(keys)} keys and certificates")
+    return summary
+
+
+async def _fetch_snapshot(config: ClusterSettings, layout: Layout, target: Path) -> Summary:
+    try:
+        async with etcd_members.client(layout, (etcd_members.client_url(config),)) as etcd:
+            # Its linearizable read comes first, so that a follower's snapshot has all acknowledged writes.
+            summary = await _summarize(etcd, layout)
+            with target.open("xb") as output:
+                async with aclosing(etcd.snapshot(SNAPSHOT_SECONDS)) as chunks:
+                    async for chunk in chunks:
+                        output.write(chunk)
+            return summary
+    except RpcError as error:
+        raise SettingsError(
+            f"the datastore does not respond ({error.message}); a backup needs the running cluster: "
+            "`skiff up` starts it"
+        ) from error
+
+
+async def _summarize(etcd: EtcdClient, layout: Layout) -> Summary:
+    async def names(resource: str) -> list[str]:
+        prefix = f"/registry/{resource}".encode()
+        found = await etcd.range(prefix + b"/", prefix + b"0", keys_only=True, serializable=True)
+        return [item.key[len(prefix) + 1 :].decode() for item in found.kvs]
+
+    defects = {"empty"}
+    try:
+        namespace = await etcd.get(b"/registry/namespaces/kube-system")
+    except RpcError:  # a member without a quorum may hold the last copy, which is worth saving
+        namespace = None
+        defects.add("no-quorum")
+    uid = _UID.search(namespace.value) if namespace else None
+    for resource in USER_RESOURCES:
+        if not all(map(_BUILT_IN.fullmatch, await names(resource))):
+            defects.remove("empty")
+            break
+    return Summary(
+        cluster_id=uid[0].decode() if uid else node_state.load(layout).cluster_id,
+        time=SystemClock().now(),
+        defects=frozenset(defects),
+        volumes=tuple(await names("persistentvolumes")),
+    )
+
+
+def build_data_directory(config: ClusterSettings, snapshot: Path, target: Path) -> None:
+    """Creates the data directory of a new datastore whose only member is this node. Raises SettingsError."""
+    peer = etcd_members.peer_url(config)
+    command = plan.service(
+        "etcd_raft",
+        "restore",
+        str(snapshot),
+        f"--name={config.node_name}",
+        f"--data-dir={target}",
+        f"--initial-cluster={config.node_name}={peer}",
+        f"--initial-advertise-peer-urls={peer}",
+        # IDs derive from the token and the URLs. With the old ones, former members would replicate into this one.
+        f"--initial-cluster-token={secrets.token_hex(8)}",
+        f"--bump-revision={REVISIONS_AHEAD}",
+        f"--least-revision={int(SystemClock().now() * REVISIONS_IN_A_SECOND)}",
+        "--mark-compacted",
+    )
+    done = subprocess.run([*DIES_WITH_PARENT, *command], capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise SettingsError(f"the datastore cannot be restored: {done.stderr.strip()}")

@@ -1,0 +1,74 @@
+"""Runs the commands that pods request, by annotations, before and after their node's volumes are backed up.
+
+They run through the node's container runtime, as exec probes do, since workers have no permission for `pods/exec`.
+"""
+
+import asyncio
+import math
+from collections.abc import Callable, Sequence
+
+import msgspec
+
+from apimachinery import Obj
+from component_base.flags import parse_duration
+from component_base.http2.channel import Http2Channel
+from component_base.logs import one_line
+from component_base.rpc import RpcError
+from skiff.cluster.config.settings import ClusterSettings, Layout
+from skiff_pb.cri import runtime_pb2 as cri
+
+PREFIX = "backup.skiff.dev/"
+PRE, POST = "pre-hook", "post-hook"
+DEFAULT_TIMEOUT, MAX_SECONDS = "10m", 3600
+CALL_SECONDS = 30.0
+_RUNTIME = cri.DESCRIPTOR.services_by_name["RuntimeService"]
+
+
+def annotation(pod: Obj, name: str) -> str:
+    return (pod["metadata"].get("annotations") or {}).get(PREFIX + name, "")
+
+
+def run_all(
+    hook: str, pods: Sequence[Obj], config: ClusterSettings, layout: Layout, say: Callable[[str], None]
+) -> list[str]:
+    """Runs the PRE or POST hooks of running pods concurrently. Returns a message for each failure."""
+    socket = layout.containerd_socket if config.container_runtime == "containerd" else layout.cri_socket
+
+    async def run_one(pod: Obj) -> str:
+        title = f"{hook} of pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
+        say(f"running the {title}")
+        channel = Http2Channel(f"unix://{socket}")
+        try:
+            await _execute(channel, pod, annotation(pod, hook))
+        except (RpcError, ValueError, msgspec.DecodeError) as error:
+            return f"the {title} failed: {error}"
+        finally:
+            await channel.close()
+        return ""
+
+    async def run() -> list[str]:
+        chosen = [pod for pod in pods if annotation(pod, hook) and pod["status"].get("phase") == "Running"]
+        return list(filter(None, await asyncio.gather(*map(run_one, chosen))))
+
+    return asyncio.run(run())
+
+
+async def _execute(channel: Http2Channel, pod: Obj, text: str) -> None:
+    is_json = "".join(text.split()).startswith('["') and text.rstrip().endswith("]")
+    command = msgspec.json.decode(text, type=list[str]) if is_json else ["sh", "-c", text]
+    seconds = parse_duration(annotation(pod, "timeout") or DEFAULT_TIMEOUT)
+    if not 0 < seconds <= MAX_SECONDS:
+        raise ValueError(f"{PREFIX}timeout must be between 1s and 1h")
+    name = annotation(pod, "container") or pod["spec"]["containers"][0]["name"]
+    labels = {"io.kubernetes.pod.uid": pod["metadata"]["uid"], "io.kubernetes.container.name": name}
+    listing = cri.ListContainersRequest(filter=cri.ContainerFilter(label_selector=labels))
+    containers = (await channel.unary(_RUNTIME, "ListContainers", listing, timeout=CALL_SECONDS)).containers
+    running = [container.id for container in containers if container.state == cri.CONTAINER_RUNNING]
+    if not running:
+        raise ValueError(f"container {name!r} is not running")
+    request = cri.ExecSyncRequest(container_id=running[0], cmd=command, timeout=math.ceil(seconds))
+    result = await channel.unary(_RUNTIME, "ExecSync", request, timeout=seconds + CALL_SECONDS)
+    if result.exit_code:
+        raise ValueError(
+            f"exit code {result.exit_code}: {one_line(result.stderr[-300:].decode(errors='replace').strip())}"
+        )

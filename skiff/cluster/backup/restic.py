@@ -1,0 +1,152 @@
+"""Runs restic, version 0.14 or later, which encrypts, deduplicates and transfers the backups in a repository."""
+
+import os
+import re
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import msgspec
+import orjson
+
+from skiff.cluster.backup.journal import DIES_WITH_PARENT
+from skiff.cluster.config.settings import SettingsError
+
+#: Environment variables that configure restic's storage backends. A schedule stores them.
+_BACKEND_VARIABLE = re.compile(r"(AWS|B2|AZURE|GOOGLE|OS|RCLONE|RESTIC_REST|SSL_CERT)_\w+|(?i:(https?|no)_proxy)")
+_BACKEND = re.compile(r"(s3|sftp|rest|b2|azure|gs|swift|rclone):")
+PROGRESS_SECONDS = 5.0
+#: restic itself retries an unreachable server for up to 15 minutes.
+CONNECT_SECONDS = 120.0
+MAX_SECONDS = 7 * 86_400.0
+#: Pruning locks the repository exclusively, and all nodes share it.
+LOCK_ATTEMPTS, LOCK_PAUSE_SECONDS = 60, 10.0
+#: restic's exit code for a snapshot that lacks unreadable files.
+INCOMPLETE = 3
+
+
+class ResticError(SettingsError):
+    """restic has failed; the text ends with its own message."""
+
+
+class Access(msgspec.Struct, frozen=True):
+    """The location and credentials of a repository."""
+
+    location: str
+    password: str
+    environment: Mapping[str, str] = {}
+
+    @classmethod
+    def of(cls, location: str, password_file: Path | None) -> "Access":
+        """Completes the flags from the environment. Raises SettingsError, OSError."""
+        password = password_file.read_text().strip() if password_file else os.environ.get("RESTIC_PASSWORD", "")
+        if not password:
+            raise SettingsError("--repository needs a password: put it in a file and pass --password-file")
+        if location.startswith("s3://"):
+            raise SettingsError("--repository: name the S3 endpoint as well, like s3:https://HOST/BUCKET")
+        environment = {name: value for name, value in os.environ.items() if _BACKEND_VARIABLE.fullmatch(name)}
+        if _BACKEND.match(location):
+            return cls(location, password, environment)
+        if re.match(r"\w+:", location):
+            raise SettingsError("--repository: pass a directory, or a URL like s3:https://HOST/BUCKET")
+        return cls(os.path.abspath(location), password)
+
+    def __repr__(self) -> str:
+        return re.sub(r"//[^/]*@", "//", self.location)
+
+
+class Restic:
+    """All methods raise ResticError."""
+
+    def __init__(self, access: Access, cache: Path | None, say: Callable[[str], None]) -> None:
+        if shutil.which("restic") is None:
+            raise ResticError("--repository needs restic; install it, for example with `apt install restic`")
+        self.access, self._say = access, say
+        self._cache_flag = f"--cache-dir={cache}" if cache else "--no-cache"
+        overridden = ("RESTIC_PASSWORD", "RESTIC_REPOSITORY")
+        self._environment = {
+            **{name: value for name, value in os.environ.items() if not name.startswith(overridden)},
+            **access.environment,
+            "RESTIC_REPOSITORY": access.location,
+            "RESTIC_PASSWORD": access.password,
+            "RESTIC_PROGRESS_FPS": str(1 / PROGRESS_SECONDS),
+        }
+
+    def snapshots(self, create: bool = False) -> list[dict[str, Any]]:
+        """Returns all snapshots as restic describes them. With `create`, initializes a missing repository."""
+        try:
+            return orjson.loads(self._run("snapshots", "--json", "--no-lock", timeout=CONNECT_SECONDS).stdout) or []
+        except ResticError as error:
+            if not create or "unable to open config file" not in str(error):
+                raise
+        self._run("init", timeout=CONNECT_SECONDS)
+        self._say(f"created repository {self.access}; without its password nothing can be restored")
+        return []
+
+    def backup(
+        self, directory: Path, names: Sequence[str], host: str, tags: Sequence[str], parent: str = ""
+    ) -> tuple[str, str]:
+        """Stores entries of a directory at the root of a new snapshot. Files unchanged since `parent` are not read.
+
+        Returns the snapshot's ID, and an error message if some files could not be read.
+        """
+        flags = [f"--host={host}", *(f"--tag={tag}" for tag in tags), f"--parent={parent}" if parent else "--force"]
+        done = self._run("backup", "--json", *flags, "--", *names, directory=directory)
+        summary = next(orjson.loads(line) for line in done.stdout.splitlines() if b'"snapshot_id"' in line)
+        total, added = summary["total_bytes_processed"] / 1e6, summary["data_added"] / 1e6
+        self._say(f"stored {total:.1f} MB, of which {added:.1f} MB are new")
+        return summary["snapshot_id"], _message(done) if done.returncode else ""
+
+    def restore(self, snapshot: str, names: Sequence[str], target: Path) -> None:
+        """Extracts and verifies entries of a snapshot's root. Works on read-only repositories."""
+        flags = [f"--target={target}", *(f"--include=/{name}" for name in names)]
+        if b"--sparse" in self._run("restore", "--help").stdout:
+            flags.append("--sparse")
+        self._run("restore", snapshot, "--json", "--no-lock", "--verify", *flags)
+        for name in names:
+            if not (target / name).exists():
+                raise ResticError(f"snapshot {snapshot[:8]} of {self.access} lacks {name}; choose another --snapshot")
+
+    def forget(self, snapshots: Sequence[str]) -> None:
+        """Removes snapshots, and the data that only they use."""
+        self._run("forget", "--prune", *snapshots)
+
+    def _run(
+        self, *arguments: str, directory: Path | None = None, timeout: float = MAX_SECONDS
+    ) -> subprocess.CompletedProcess[bytes]:
+        for attempt in range(LOCK_ATTEMPTS):
+            done = self._run_once(arguments, directory, timeout)
+            if not done.returncode or (arguments[0], done.returncode) == ("backup", INCOMPLETE):
+                return done
+            if b"already locked" not in done.stderr:
+                break
+            self._say("waiting for another user of the repository")
+            time.sleep(LOCK_PAUSE_SECONDS if attempt else 0)
+            self._run_once(["unlock"], None, CONNECT_SECONDS)  # removes only stale locks
+        message = _message(done).replace(self.access.location, str(self.access))
+        raise ResticError(f"repository {self.access}: restic {arguments[0]} failed: {message}")
+
+    def _run_once(
+        self, arguments: Sequence[str], directory: Path | None, timeout: float
+    ) -> subprocess.CompletedProcess[bytes]:
+        command, pipe = [*DIES_WITH_PARENT, "restic", self._cache_flag, *arguments], subprocess.PIPE
+        with subprocess.Popen(
+            command, cwd=directory, env=self._environment, stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe
+        ) as process:
+            for _ in range(int(timeout / PROGRESS_SECONDS)):
+                try:
+                    output, errors = process.communicate(timeout=PROGRESS_SECONDS)
+                    return subprocess.CompletedProcess(command, process.returncode, output, errors)
+                except subprocess.TimeoutExpired as running:
+                    found = re.findall(rb'"percent_done":([-\d.e]+),', (running.output or b"")[-4096:])
+                    self._say(f"restic {arguments[0]}: {f'{float(found[-1]):.0%}' if found else 'running'}")
+            process.kill()
+        raise ResticError(f"repository {self.access}: restic {arguments[0]} timed out; check the URL and the network")
+
+
+def _message(done: subprocess.CompletedProcess[bytes]) -> str:
+    lines = done.stderr.decode(errors="replace").strip().splitlines()
+    return " ".join(lines[-4:])[-1000:] or f"exit code {done.returncode}"

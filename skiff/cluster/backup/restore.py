@@ -1,0 +1,233 @@
+"""Plans the restore of a backup file into a state directory, which may hold a cluster.
+
+Nothing is deleted: what the backup replaces moves to STATE/before-restore/TIME. The contents of directories are moved
+rather than the directories, since each may be a mount point. `journal.py` applies the moves.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import msgspec
+import yaml
+
+from apimachinery import Obj
+from component_base.clock import SystemClock
+from component_base.durability import make_directories
+from component_base.pki import CertificateAuthority, write_private
+from kubeclient.kubeconfig import APISERVERS
+from skiff.cluster.backup import archive, datastore, journal
+from skiff.cluster.backup.archive import KEYS, OWN_ENCRYPTION, SETTINGS, STORE, ArchiveError, Summary
+from skiff.cluster.backup.journal import Move
+from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import preflight
+from skiff.cluster.host.probe import accepts
+from skiff.cluster.membership import etcd_members
+from skiff.cluster.pki import certificates, encryption
+
+_DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
+
+
+@dataclass(frozen=True, slots=True)
+class Unpacked:
+    """A verified backup file."""
+
+    directory: Path
+    config: ClusterSettings
+    summary: Summary
+
+    @property
+    def encryption_config(self) -> Path:
+        """The EncryptionConfiguration with which the snapshot can be read."""
+        own = self.config.extra_config.get(encryption.FLAG)
+        saved = self.directory / KEYS / (OWN_ENCRYPTION if own else ENCRYPTION)
+        return Path(own) if own and not saved.exists() else saved
+
+
+@dataclass(frozen=True, slots=True)
+class RestorePlan:
+    backup: Unpacked
+    #: The node's settings after the restore.
+    config: ClusterSettings
+    is_same_cluster: bool
+    #: Whether the node keeps its CAs. The backup's may have been rotated out since, and must not be trusted again.
+    keeps_keys: bool
+    #: Where the replaced files go.
+    aside: Path
+
+
+@contextmanager
+def staging_directory(layout: Layout) -> Iterator[Path]:
+    """Yields an empty private directory, and removes it unless a journal still needs it."""
+    journal.remove(layout.unfinished)
+    existed = layout.state.exists()
+    make_directories(layout.state)
+    layout.unfinished.mkdir(mode=0o700)
+    try:
+        yield layout.unfinished
+    finally:
+        if journal.pending(layout) is None:
+            journal.remove(layout.unfinished)
+        if not existed and not any(layout.state.iterdir()):
+            layout.state.rmdir()
+
+
+def unpack(file: Path, directory: Path) -> Unpacked:
+    """Extracts and verifies a backup file. Raises SettingsError, OSError."""
+    try:
+        contents = archive.unpack(file, directory)
+        config = settings.load(directory / SETTINGS)
+    except (ArchiveError, SettingsError) as error:
+        raise SettingsError(f"{file} cannot be restored: {error}") from error
+    if config is None or config.role != "control-plane":
+        raise SettingsError(f"{file} cannot be restored: it holds no settings of a control-plane node")
+    return Unpacked(directory, config, contents.summary)
+
+
+def current_settings(layout: Layout) -> ClusterSettings | None:
+    """Returns the node's settings; None if they are missing or damaged."""
+    with suppress(SettingsError):
+        return settings.load(layout.settings)
+    return None
+
+
+def replaces_data(layout: Layout) -> bool:
+    return layout.settings.exists() or bool(_entries(layout.etcd) or _entries(layout.pki))
+
+
+def prepare(backup: Unpacked, layout: Layout, node_ip: str, restore_keys: bool) -> RestorePlan:
+    """Builds the new datastore in the staging directory, and changes nothing else. Raises SettingsError, OSError.
+
+    `node_ip` is the value of --node-ip, or "".
+    """
+    current = current_settings(layout)
+    if current is not None and current.role == "worker":
+        raise SettingsError("this host is a worker; restore the datastore on a control-plane node or on a new host")
+    if current is not None and not current.etcd_servers:
+        asyncio.run(_check_peers_are_down(current, layout))
+    is_same_cluster = _is_same_cluster(backup, layout)
+    # Another control-plane node may have written the backup, while volumes are bound to this node's name.
+    config = current if current is not None and is_same_cluster else backup.config
+    config = preflight.located(config, node_ip)
+    config = msgspec.structs.replace(
+        config,
+        server=config.url(config.ports.apiserver),
+        store_peers={},
+        store_members=(),
+        etcd_servers=backup.config.etcd_servers,
+        # The old data stay where these flags put them, and must not be started again.
+        extra_config={name: value for name, value in config.extra_config.items() if name not in _DATA_FLAGS},
+        volumes_dir=(current or config).volumes_dir,
+    )
+    keeps_keys = is_same_cluster and not restore_keys and _has_intact_keys(layout)
+    config = _stage_encryption(backup, config, layout, keeps_keys)
+    if not config.etcd_servers:
+        datastore.build_data_directory(config, backup.directory / STORE, backup.directory / "etcd")
+    aside = layout.before_restore / f"{datetime.fromtimestamp(SystemClock().now(), UTC):%Y%m%dT%H%M%S.%fZ}"
+    return RestorePlan(backup, config, is_same_cluster, keeps_keys, aside)
+
+
+def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
+    """Returns the moves that apply the plan. The node must be stopped."""
+    staged = plan.backup.directory
+    settings.save(staged / SETTINGS, plan.config)
+    old, new = _entries(layout.etcd), _entries(staged / "etcd")
+    if plan.keeps_keys:
+        old += [layout.pki / ENCRYPTION, layout.kubeconfigs / APISERVERS]
+        new += [staged / KEYS / ENCRYPTION]
+    else:
+        old += [*_entries(layout.pki), *_entries(layout.kubeconfigs)]
+        new += _entries(staged / KEYS)
+    old = [path for path in (*old, layout.settings) if path.exists()]
+    for private in (layout.pki, *([layout.before_restore] if old else [])):
+        private.mkdir(mode=0o700, exist_ok=True)
+    return [
+        *((path, plan.aside / path.relative_to(layout.state)) for path in old),
+        *((path, layout.state / path.relative_to(staged)) for path in (*new, staged / SETTINGS)),
+    ]
+
+
+def _entries(directory: Path) -> list[Path]:
+    return sorted(path for path in directory.glob("*") if path.name != "lost+found")
+
+
+async def _check_peers_are_down(config: ClusterSettings, layout: Layout) -> None:
+    for url in map(urlsplit, etcd_members.known_urls(config, layout)):
+        if url.hostname and url.hostname != config.node_ip and await accepts(url.hostname, config.ports.etcd_peer):
+            raise SettingsError(
+                f"the control-plane node at {url.hostname} is running and would continue with the present data; run "
+                "`skiff down` on all other control-plane nodes first. If only this node is damaged, "
+                "join it again instead"
+            )
+
+
+def _is_same_cluster(backup: Unpacked, layout: Layout) -> bool:
+    if backup.summary.cluster_id and backup.summary.cluster_id == node_state.load(layout).cluster_id:
+        return True
+    # Earlier versions recorded no ID. These two files are rotated independently of each other.
+    for name in ("ca.crt", ENCRYPTION):
+        with suppress(FileNotFoundError):
+            if (layout.pki / name).read_bytes() == (backup.directory / KEYS / name).read_bytes():
+                return True
+    return False
+
+
+def _has_intact_keys(layout: Layout) -> bool:
+    try:
+        for name in certificates.AUTHORITIES:
+            CertificateAuthority.load(layout.pki / f"{name}.crt", layout.pki / f"{name}.key", SystemClock())
+        return all((layout.pki / name).stat().st_size for name in ("sa.key", "sa.pub"))
+    except (ValueError, OSError):
+        return False
+
+
+def _stage_encryption(backup: Unpacked, config: ClusterSettings, layout: Layout, keeps_keys: bool) -> ClusterSettings:
+    """Stages an EncryptionConfiguration that can read the backup, and returns settings that use it.
+
+    A file named by --extra-config is never written. It stays in use if it has all keys of the backup.
+    """
+    own = config.extra_config.get(encryption.FLAG)
+    current = _read(Path(own)) if own else _read(layout.pki / ENCRYPTION) if keeps_keys else b""
+    merged = merge_encryption(current, _read(backup.encryption_config))
+    if merged:
+        write_private(backup.directory / KEYS / ENCRYPTION, merged)
+    if merged == current:
+        return config
+    flags = {name: value for name, value in config.extra_config.items() if name != encryption.FLAG}
+    return msgspec.structs.replace(config, extra_config=flags)
+
+
+def _read(path: Path) -> bytes:
+    return path.read_bytes() if path.exists() else b""
+
+
+def merge_encryption(current: bytes, saved: bytes) -> bytes:
+    """Returns an EncryptionConfiguration that writes like `current` and can also read what `saved` could.
+
+    Returns `saved` if `current` is damaged or covers other resources.
+    """
+    if not saved:
+        return current
+    try:
+        merged = yaml.safe_load(current)
+        providers = {tuple(entry["resources"]): entry["providers"] for entry in merged["resources"]}
+        for entry in yaml.safe_load(saved)["resources"]:
+            for provider in entry["providers"]:
+                _add_provider(providers[tuple(entry["resources"])], provider)
+    except (yaml.YAMLError, LookupError, TypeError, AttributeError):
+        return saved
+    return current if merged == yaml.safe_load(current) else yaml.safe_dump(merged, sort_keys=False).encode()
+
+
+def _add_provider(providers: list[Obj], provider: Obj) -> None:
+    kind = next(iter(provider))
+    same = [known[kind] for known in providers if kind in known]
+    if same and "keys" in provider[kind]:
+        same[0]["keys"] += [key for key in provider[kind]["keys"] if key not in same[0]["keys"]]
+    elif all(known.get("name") != provider[kind].get("name") for known in same):
+        providers.append(provider)

@@ -1,0 +1,48 @@
+"""Decides which scheduled backups expire. A backup is only ever displaced by newer ones that are at least as good."""
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Protocol, TypeVar
+
+from skiff.cluster.backup import archive
+from skiff.cluster.config import schedule
+
+
+class Backup(Protocol):
+    @property
+    def cluster_id(self) -> str: ...
+
+    @property
+    def defects(self) -> frozenset[str]:
+        """Why the backup may be worth less than an older one, such as "empty"."""
+
+
+T = TypeVar("T", bound=Backup)
+
+
+def expired(backups: Sequence[T], keep: int) -> list[T]:
+    """Returns the backups that have `keep` newer ones of the same cluster without additional defects.
+
+    `backups` is ordered oldest first. Backups without a cluster ID, which earlier versions wrote, never expire.
+    """
+
+    def displaces(newer: T, older: T) -> bool:
+        return bool(older.cluster_id) and newer.cluster_id == older.cluster_id and newer.defects <= older.defects
+
+    return [
+        backup
+        for index, backup in enumerate(backups)
+        if sum(displaces(newer, backup) for newer in backups[index + 1 :]) >= keep
+    ]
+
+
+def rotate_files(backups: schedule.Backups, now: float) -> None:
+    """Deletes this node's expired backup files. Unreadable files neither count nor are deleted. Raises OSError."""
+    readable = {}
+    for _, path in schedule.made(backups, now):
+        with suppress(archive.ArchiveError, OSError):
+            readable[path] = archive.read_contents(path).summary
+    old = expired(list(readable.values()), backups.keep)
+    for path, summary in readable.items():
+        if any(summary is candidate for candidate in old):
+            path.unlink(missing_ok=True)

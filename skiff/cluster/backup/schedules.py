@@ -1,0 +1,87 @@
+"""The schedule of repository backups, and the state of all schedules for `skiff status` and `skiff doctor`."""
+
+import fcntl
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+
+import msgspec
+
+from component_base.pki import write_private
+from kinds.parts import ages
+from skiff.cluster.backup.restic import Access
+from skiff.cluster.config import schedule
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host import storage
+from skiff.cluster.host.preflight import Finding
+from skiff.cluster.supervisor import launch, status
+
+#: A backup is overdue after this multiple of its interval.
+OVERDUE = 1.5
+GRACE_SECONDS = 1800.0
+
+
+class RepositorySchedule(schedule.Timing, frozen=True, kw_only=True):
+    """Stored apart from the settings, since it has credentials, and since a restored copy of a cluster must not
+    rotate the backups of the original.
+    """
+
+    access: Access
+    keep: int
+    #: What went wrong in the last attempt.
+    problems: tuple[str, ...] = ()
+
+
+def load(layout: Layout) -> RepositorySchedule | None:
+    """Returns the node's schedule, if it has one. Raises SettingsError."""
+    try:
+        return msgspec.json.decode(layout.backup_repository.read_bytes(), type=RepositorySchedule)
+    except FileNotFoundError:
+        return None
+    except msgspec.DecodeError as error:
+        raise SettingsError(
+            f"{layout.backup_repository} is damaged; run `skiff backup --repository ... --every ...` again"
+        ) from error
+
+
+def save(layout: Layout, planned: RepositorySchedule) -> None:
+    write_private(layout.backup_repository, msgspec.json.encode(planned))
+
+
+@contextmanager
+def backup_lock(layout: Layout, say: Callable[[str], None]) -> Iterator[None]:
+    """Excludes other backups and restores. Not the lock of `workflow`: a long upload must not delay a shutdown."""
+    layout.run.mkdir(mode=0o711, parents=True, exist_ok=True)
+    path = layout.run / "backup.lock"
+    path.touch(mode=0o600)
+    with path.open() as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except BlockingIOError:
+            say("waiting for a running backup or restore")
+            fcntl.flock(file, fcntl.LOCK_EX)
+        yield
+
+
+def inspect(config: ClusterSettings, layout: Layout, now: float) -> Iterator[Finding]:
+    """Yields a finding for each schedule."""
+    supervisor = status.read(layout.status) if launch.supervisor_pid(layout) else None
+    uptime = now - supervisor.started if supervisor else 0.0
+
+    def timeliness(subject: str, place: object, last: float, interval: float) -> Finding:
+        # After a boot, the backup that is due has not had its chance yet.
+        is_late = now - last > OVERDUE * interval and uptime > GRACE_SECONDS
+        detail = f"the last, in {place}, is {ages.human(max(0, now - last))} old" if last else f"none in {place} yet"
+        return Finding(subject, not is_late, detail, "a backup is overdue; `skiff logs supervisor` shows why")
+
+    if files := config.backup_schedule(layout):
+        last = max((time for time, _ in schedule.made(files, now)), default=0.0)
+        yield timeliness("datastore backups", files.folder, last, files.every_seconds)
+    elif config.role == "control-plane" and not config.etcd_servers:
+        yield Finding("datastore backups", False, "turned off", "`skiff backup --every 12h` turns them on", fatal=False)
+    if planned := load(layout):
+        yield timeliness("volume backups", planned.access, planned.last, planned.every_seconds)
+        for problem in planned.problems:
+            yield Finding("volume backups", False, problem, "after fixing this, run `skiff backup --now`")
+    elif any(storage.volumes_directory(layout).glob("pvc-*")):
+        advice = "schedule them: `skiff backup --repository DIRECTORY --password-file FILE --every 24h`"
+        yield Finding("volume backups", False, "not scheduled for this node's volumes", advice, fatal=False)

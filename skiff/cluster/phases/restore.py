@@ -1,0 +1,306 @@
+"""The phases of `skiff restore`: for the whole node, for its volumes only, and for one namespace.
+
+Every list verifies, confirms and downloads before it changes anything.
+"""
+
+import asyncio
+import os
+from collections.abc import Sequence
+from contextlib import ExitStack
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from typing import Protocol
+
+import msgspec
+
+from apimachinery import timestamps
+from component_base.clock import SystemClock
+from component_base.rpc import RpcError
+from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
+from skiff.cluster import workflow
+from skiff.cluster.backup import catalog, images, inventory, journal, namespace, restore, volume_data
+from skiff.cluster.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
+from skiff.cluster.backup.journal import Journal, Move
+from skiff.cluster.backup.namespace_plan import VOLUMES, Saved
+from skiff.cluster.backup.restic import Access, Restic
+from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.host import storage
+from skiff.cluster.phases import teardown
+from skiff.cluster.supervisor import launch
+from skiff.cluster.workflow import Phase, Say
+
+COMMAND = "skiff restore"
+
+
+class Confirmations(Protocol):
+    """The user's decisions. Each may end the command."""
+
+    def replace_datastore(self, description: str) -> None: ...
+
+    def overwrite_volumes(self, claims: Sequence[str]) -> bool: ...
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    """The flags of `skiff restore`. The backup is in either `file` or `repository`."""
+
+    file: Path | None = None
+    repository: Access | None = None
+    snapshot: str = ""
+    namespace: str = ""
+    volumes_only: bool = False
+    node_ip: str = ""
+    volumes_dir: Path | None = None
+    restore_keys: bool = False
+
+
+@dataclass
+class Restore:
+    """The context of the phases, which fill in the remaining fields."""
+
+    layout: Layout
+    options: Options
+    confirm: Confirmations
+    say: Say
+    cleanup: ExitStack = field(default_factory=ExitStack)
+    restic: Restic | None = None
+    #: A backup file has no volumes.
+    source: NodeBackup = NodeBackup(node="", cluster_id="", time=0)  # noqa: RUF009 - immutable
+    #: All backups in the repository.
+    backups: Sequence[NodeBackup] = ()
+    backup: restore.Unpacked = field(init=False)
+    plan: restore.RestorePlan | None = None
+    objects: Sequence[Saved] = ()
+    volumes: Sequence[str] = ()
+    #: The PVCs whose present data will be replaced.
+    overwritten: Sequence[str] = ()
+    moves: list[Move] = field(default_factory=list)
+    problems: list[str] = field(default_factory=list)
+
+    @property
+    def volumes_directory(self) -> Path:
+        if self.plan is not None:
+            return Path(self.plan.config.volumes_dir or self.layout.default_volumes)
+        return storage.volumes_directory(self.layout)
+
+
+def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> list[str]:
+    """Completes an interrupted restore, then runs the requested one. Returns what could not be restored."""
+    storage.check_mounts(layout)
+    storage.check_not_deleting(layout)
+    current = restore.current_settings(layout)
+    if current is not None and current.role == "worker" and options.repository:
+        options = replace(options, volumes_only=True)
+    has_source = options.file or options.repository
+    interrupted = journal.pending(layout)
+    if interrupted is not None:
+        if interrupted.command != COMMAND:
+            journal.check_finished(layout)
+        say("completing the interrupted restore")
+        _complete(layout, interrupted)
+        if not has_source or interrupted.subject == repr(options):
+            return []
+    if not has_source:
+        raise SettingsError("name a backup file, or pass --repository; `skiff backup --list` shows the scheduled files")
+    if options.namespace or options.volumes_only:
+        settings.of(layout)
+        phases = NAMESPACE if options.namespace else VOLUMES_ONLY
+    else:
+        phases = NODE
+    context = Restore(layout, options, confirm, say)
+    with context.cleanup:
+        context.cleanup.enter_context(restore.staging_directory(layout))
+        workflow.run(phases, context)
+    return context.problems
+
+
+def _fetch(context: Restore) -> None:
+    options, staging = context.options, context.layout.unfinished
+    if options.repository is not None:
+        restic = context.restic = Restic(options.repository, staging / "cache", context.say)
+        context.backups = catalog.parse(restic.snapshots())
+        source = context.source = _choose(context)
+        context.say(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
+        restic.restore(source.id, [IMAGES] if options.volumes_only else [IMAGES, CLUSTER_FILE], staging)
+    if not options.volumes_only:
+        context.backup = restore.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
+        context.say("the backup is complete and undamaged")
+
+
+def _choose(context: Restore) -> NodeBackup:
+    options, current = context.options, restore.current_settings(context.layout)
+    if options.snapshot:
+        chosen = catalog.by_id(context.backups, options.snapshot)
+        if not (chosen.has_datastore or options.volumes_only):
+            raise SettingsError(f"this backup is of worker {chosen.node}: join under that name, then restore it")
+        return chosen
+    node = current.node_name if current else os.uname().nodename.lower()
+    if options.volumes_only:
+        fitting = [backup for backup in context.backups if backup.node == node]
+        fitting = [backup for backup in fitting if not options.namespace or backup.volumes_in(options.namespace)]
+    else:
+        fitting = [backup for backup in context.backups if backup.has_datastore]
+    return catalog.newest(fitting, node)
+
+
+def _prepare_datastore(context: Restore) -> None:
+    layout, options, summary = context.layout, context.options, context.backup.summary
+    plan = restore.prepare(context.backup, layout, options.node_ip, options.restore_keys)
+    if options.volumes_dir is not None:
+        if layout.settings.exists() and options.volumes_dir != storage.volumes_directory(layout):
+            raise SettingsError("--volumes-dir is for a new host; `skiff volumes move` relocates existing volumes")
+        volume_data.check_dedicated(options.volumes_dir)
+        plan = replace(plan, config=msgspec.structs.replace(plan.config, volumes_dir=str(options.volumes_dir)))
+    context.plan = plan
+    if restore.replaces_data(layout):
+        what = "datastore" if plan.keeps_keys else "datastore, keys and settings"
+        origin = "a backup" if plan.is_same_cluster else "a backup of ANOTHER cluster"
+        time = f" from {timestamps.format(summary.time)}" if summary.time else ""
+        context.confirm.replace_datastore(f"This stops the node and replaces its {what} with {origin}{time}.")
+        context.say(f"what is replaced goes to {plan.aside}")
+
+
+def _read_objects(context: Restore) -> None:
+    if not context.options.volumes_only:
+        config = settings.of(context.layout)
+        if config.role == "worker":
+            raise SettingsError("this host is a worker; restore objects on a control-plane node")
+        context.objects = namespace.read(context.backup, context.options.namespace)
+        inventory.call(config, context.layout, partial(namespace.check, context.objects))
+
+
+def _choose_volumes(context: Restore) -> None:
+    source, options = context.source, context.options
+    names = source.volumes_in(options.namespace) if options.namespace else list(source.volumes)
+    if context.plan is not None and source.node != context.plan.config.node_name:
+        names = []  # the backup of another control-plane node, to which its volumes are bound
+    existing = [name for name in names if os.path.lexists(context.volumes_directory / name)]
+    claims = [source.volumes[name] for name in existing]
+    if existing and context.confirm.overwrite_volumes(claims):
+        context.volumes, context.overwritten = names, claims
+    else:
+        context.volumes = [name for name in names if name not in existing]
+
+
+def _check_unused(context: Restore) -> None:
+    config = settings.of(context.layout)
+    for pod in inventory.call(config, context.layout, partial(inventory.pods_on, config.node_name)):
+        if used := set(inventory.claims_of(pod)) & set(context.overwritten):
+            raise SettingsError(f"pod {pod['metadata']['name']} uses PVC {min(used)}; scale it down and run this again")
+
+
+def _download(context: Restore) -> None:
+    layout = context.layout
+    if context.restic is None:
+        return
+    if context.volumes:
+        context.say(f"volumes: {', '.join(context.source.volumes[name] for name in context.volumes)}")
+        staging = context.cleanup.enter_context(volume_data.staging_directory(context.volumes_directory, layout))
+        context.moves += volume_data.download(context.restic, context.source, context.volumes, staging)
+    if any((layout.unfinished / IMAGES).glob("blobs/*/*")):
+        journal.remove(layout.restored_images)
+        context.moves.append((layout.unfinished / IMAGES, layout.restored_images))
+
+
+def _stop_node(context: Restore) -> None:
+    if node_state.has_run(context.layout) and (context.plan or context.overwritten):
+        teardown.stop_node(context.layout, context.say)
+
+
+def _apply(context: Restore) -> None:
+    layout, plan = context.layout, context.plan
+    moves = [*context.moves, *(restore.moves(plan, layout) if plan else ())]
+    if moves:
+        summary = plan.backup.summary if plan else None
+        _complete(layout, journal.begin(layout, COMMAND, repr(context.options), moves, summary))
+    if context.overwritten:
+        context.say("the overwritten data are kept for a day; see `skiff volumes list`")
+
+
+def _complete(layout: Layout, begun: Journal) -> None:
+    def finish() -> None:
+        volumes = StandardVolumes(storage.volumes_directory(layout))
+        if begun.restored is not None:
+            storage.restored(layout)
+            node_state.update(layout, cluster_id=begun.restored.cluster_id)
+            for name in begun.restored.volumes:
+                volumes.locate(name)
+        storage.accept(layout)
+        if settings.of(layout).volumes_dir:
+            volume_data.make_private(volumes.directory)
+        journal.remove(volumes.directory / volume_data.STAGING)
+        journal.remove(layout.unfinished)
+
+    journal.complete(layout, begun, finish)
+
+
+def _import_images(context: Restore) -> None:
+    if launch.supervisor_pid(context.layout):  # otherwise `skiff up` does it
+        try:
+            asyncio.run(images.import_restored(context.layout, context.say))
+        except RpcError as error:
+            context.problems.append(f"the images were not loaded ({error.message}); `skiff up` tries again")
+
+
+def _create_objects(context: Restore) -> None:
+    config, volumes = settings.of(context.layout), StandardVolumes(context.volumes_directory)
+    for saved in context.objects:
+        if saved.resource != VOLUMES or not is_standard(saved.body):
+            continue
+        title, node = f"PVC {ClaimRecord.of(saved.body)}", inventory.node_of(saved.body)
+        if path := volumes.locate(saved.name):  # the backup may be of another cluster or directory
+            saved.body["spec"] |= {
+                "local": {"path": str(path)},
+                "nodeAffinity": inventory.affinity_to(config.node_name),
+            }
+        elif node == config.node_name:
+            context.problems.append(f"{title} has no data here or in this backup; use a --repository that has them")
+        else:
+            context.problems.append(
+                f"{title} is on node {node}. Unless `skiff volumes list` there still shows it, run `skiff restore "
+                f"--repository ... --namespace {context.options.namespace} --volumes-only` there"
+            )
+    create = partial(namespace.create, context.objects, SystemClock(), context.say)
+    context.problems += inventory.call(config, context.layout, create)
+
+
+def _report(context: Restore) -> None:
+    config = settings.of(context.layout)
+    present, listed = set(StandardVolumes(context.volumes_directory).names()), set(context.backup.summary.volumes)
+    context.say(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
+    if absent := listed - present:
+        context.say(
+            f"warning: {len(absent)} of {len(listed)} PersistentVolumes have no data in {context.volumes_directory}; "
+            "on each node that has lost volumes, run `skiff restore --repository ... --volumes-only`"
+        )
+    context.say("volumes that are newer than the backup keep their data; see `skiff volumes list` on each node")
+    if context.options.repository and not context.layout.backup_repository.exists():
+        context.say("no backups to the repository are scheduled on this host; see `skiff backup --help`")
+
+
+_FETCH, _DOWNLOAD, _APPLY = Phase("fetch", _fetch), Phase("download", _download), Phase("apply", _apply)
+_CHOOSE_VOLUMES, _CHECK_UNUSED = Phase("choose-volumes", _choose_volumes), Phase("check-unused", _check_unused)
+_STOP, _IMAGES = Phase("stop-node", _stop_node), Phase("import-images", _import_images)
+NODE = (
+    _FETCH,
+    Phase("prepare-datastore", _prepare_datastore),
+    _CHOOSE_VOLUMES,
+    _DOWNLOAD,
+    _STOP,
+    _APPLY,
+    Phase("report", _report),
+)
+VOLUMES_ONLY = (_FETCH, _CHOOSE_VOLUMES, _DOWNLOAD, _STOP, _APPLY, _IMAGES)
+NAMESPACE = (
+    _FETCH,
+    Phase("read-objects", _read_objects),
+    _CHOOSE_VOLUMES,
+    _CHECK_UNUSED,
+    _DOWNLOAD,
+    _CHECK_UNUSED,  # again, since the download may have taken hours
+    _APPLY,
+    _IMAGES,
+    Phase("create-objects", _create_objects),
+)

@@ -1,0 +1,113 @@
+"""`skiff restore`: restores a cluster, a node's volumes, or one namespace."""
+
+from collections.abc import Sequence
+from contextlib import nullcontext
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import click
+
+from component_base.clock import SystemClock
+from skiff.cluster import workflow
+from skiff.cluster.backup.restic import Access
+from skiff.cluster.backup.schedules import backup_lock
+from skiff.cluster.config.settings import DEFAULT_STATE, Layout
+from skiff.cluster.host import preflight
+from skiff.cluster.phases import restore as phases
+from skiff.cluster.supervisor import launch
+from skiff.commands.backup import PASSWORD_FILE, REPOSITORY, exit_if_incomplete
+from skiff.commands.conventions import STATE_DIR, Progress, stop
+
+
+@dataclass(frozen=True)
+class Prompts:
+    """Prompts for the decisions that no flag has made."""
+
+    yes: bool
+    overwrite: bool | None
+
+    def replace_datastore(self, description: str) -> None:
+        click.echo(description)
+        if not self.yes and not confirm("Continue?", "--yes"):
+            stop("nothing was changed")
+
+    def overwrite_volumes(self, claims: Sequence[str]) -> bool:
+        if self.overwrite is not None:
+            return self.overwrite
+        click.echo("\n  ".join(["These volumes exist on this node:", *claims]))
+        return confirm("Overwrite them with the backup's data?", "--overwrite-volumes or --keep-volumes")
+
+
+def confirm(question: str, flags: str) -> bool:
+    """Returns the user's decision. Without a user, ends the command and names the `flags` to pass instead."""
+    try:
+        return click.confirm(question)
+    except click.Abort:
+        click.echo()
+        stop(f"nothing was changed, since this needs confirmation; pass {flags}")
+
+
+@click.command(short_help="restore the cluster, volumes or a namespace from a backup")
+@click.argument("file", type=click.Path(path_type=Path, dir_okay=False, exists=True, resolve_path=True), required=False)
+@STATE_DIR
+@REPOSITORY
+@PASSWORD_FILE
+@click.option("--snapshot", default="", metavar="ID", help="The backup in the repository. Default: the newest.")
+@click.option("--namespace", "-n", help="Restore only this namespace, with its volumes, into the running cluster.")
+@click.option("--volumes-only", is_flag=True, help="Restore only this node's volumes and images. Implied on workers.")
+@click.option(
+    "--overwrite-volumes/--keep-volumes",
+    "overwrite",
+    default=None,
+    help="What to do with volumes that exist on this node and in the backup. Default: prompt.",
+)
+@click.option(
+    "--restore-keys", is_flag=True, help="Take the backup's CAs and keys even if this node still has its own."
+)
+@click.option("--node-ip", default="", help="Address of this node; by default the earlier one if this host has it.")
+@click.option(
+    "--volumes-dir",
+    type=click.Path(path_type=Path, file_okay=False, resolve_path=True),
+    help="Directory for `standard` volumes on a new host. Default: as in the backup.",
+)
+@click.option("--yes", "-y", is_flag=True, help="Replace the datastore without a prompt. Does not cover volumes.")
+def restore(
+    state_dir: Path,
+    repository: str,
+    password_file: Path | None,
+    namespace: str | None,
+    overwrite: bool | None,
+    yes: bool,
+    **flags: Any,
+) -> None:
+    """Restore from FILE or a repository, in place or on a new host; then run `skiff up`.
+
+    The present datastore is moved aside, not deleted. Volume data are only overwritten after confirmation. If the
+    command is interrupted, run it again. With several control-plane nodes, run `skiff down` on the others first.
+    """
+    layout, say = Layout.of(state_dir), Progress(SystemClock()).say
+    if namespace == "":  # an unset shell variable must not restore the whole cluster
+        stop("--namespace: the name is empty", 2)
+    if flags["file"] and repository:
+        stop("name either a file or --repository", 2)
+    if not repository and (flags["snapshot"] or flags["volumes_only"] or overwrite):
+        stop("--snapshot, --volumes-only and --overwrite-volumes need --repository; a file has no volumes", 2)
+    if (namespace or flags["volumes_only"]) and (flags["node_ip"] or flags["volumes_dir"] or flags["restore_keys"]):
+        stop("--node-ip, --volumes-dir and --restore-keys are for restoring the whole cluster", 2)
+    try:
+        access = Access.of(repository, password_file) if repository else None
+        options = phases.Options(repository=access, namespace=namespace or "", **flags)
+        with backup_lock(layout, say) if layout.run.exists() else nullcontext(), workflow.lock(layout, say):
+            problems = phases.run(layout, options, Prompts(yes, overwrite), say)
+    except OSError as error:
+        stop(f"cannot restore to {layout.state}: {error}")
+    exit_if_incomplete("restore", problems)
+    say("restored")
+    if not launch.supervisor_pid(layout):
+        where = "" if layout.state == DEFAULT_STATE else f" --state-dir={layout.state}"
+        click.echo(f"\nStart the node: {preflight.as_root(f'up{where}')}")
+        if not options.volumes_only:
+            click.echo(
+                "After a restore of the datastore, other control-plane nodes must join again; they keep their volumes."
+            )

@@ -1,0 +1,202 @@
+"""`skiff volumes`: lists, undeletes, purges and relocates this node's `standard` volumes."""
+
+import os
+import uuid
+from pathlib import Path
+
+import click
+import msgspec
+
+from apimachinery import Obj, timestamps
+from apimachinery.errors import tolerate
+from apimachinery.names import dns1123_label, dns1123_subdomain
+from component_base.clock import SystemClock
+from component_base.shared_trees import disk_usage
+from kubeclient.agreements.node_folders import PROVISIONER
+from kubeclient.agreements.volumes import PROVISIONED_BY, VOLUMES
+from kubeclient.rest import RestClient
+from kubelet.volumes.standard import DELETED, ClaimRecord, StandardVolumes, TrashEntry
+from skiff.cluster import workflow
+from skiff.cluster.backup import inventory, journal, volume_data
+from skiff.cluster.backup.schedules import backup_lock
+from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.host import storage
+from skiff.cluster.phases import startup, teardown
+from skiff.cluster.supervisor import launch
+from skiff.commands.conventions import STATE_DIR, Progress, stop
+from skiff.commands.restore import confirm
+from skiff.ctl.printing.columns import show
+from skiff.ctl.printing.documents import to_yaml
+
+YES = click.option("--yes", "-y", is_flag=True, help="Do not prompt.")
+
+
+@click.group(short_help="volumes of this node: list, undelete, purge, move")
+def volumes() -> None:
+    """Manage the data of this node's `standard` volumes."""
+
+
+def _open(layout: Layout) -> StandardVolumes:
+    settings.of(layout)
+    journal.check_finished(layout)
+    return StandardVolumes(storage.volumes_directory(layout))
+
+
+@volumes.command("list")
+@STATE_DIR
+def list_volumes(state_dir: Path) -> None:
+    """List volumes, including deleted ones."""
+    local = _open(Layout.of(state_dir))
+    found = [(name, "present", local.directory / name) for name in local.names()]
+    found += [(old.volume, f"{old.reason} {timestamps.format(old.time)}", old.path) for old in local.trashed()]
+    rows = [
+        (str(local.claim(name)), state, f"{disk_usage(path)[0] / 1e6:.1f} MB", str(path)) for name, state, path in found
+    ]
+    show([("PVC", "STATE", "SIZE", "PATH"), *rows])
+
+
+@volumes.command()
+@STATE_DIR
+@YES
+def purge(state_dir: Path, yes: bool) -> None:
+    """Permanently remove deleted volumes now."""
+    local = _open(Layout.of(state_dir))
+    entries = local.trashed()
+    if entries and not yes and not confirm(f"Permanently remove {len(entries)} deleted volumes?", "--yes"):
+        stop("nothing was removed")
+    click.echo(f"Volumes removed: {len(local.purge(entries.__contains__))}")
+
+
+@volumes.command(short_help="Recover a deleted volume and create its PVC.")
+@click.argument("name")
+@click.option("--as", "new_claim", default="", metavar="NAMESPACE/PVC", help="Name of the PVC. Default: its old name.")
+@STATE_DIR
+def undelete(name: str, new_claim: str, state_dir: Path) -> None:
+    """Recover a deleted volume, or a directory that has no PersistentVolume, and create a PVC for it.
+
+    NAME is a PVC or PATH from `skiff volumes list`. On a worker, this prints the objects for `kubectl apply -f -`.
+    """
+    layout = Layout.of(state_dir)
+    local, config = _open(layout), settings.of(layout)
+    volume, entry = _find(local, name)
+    namespace, _, claim_name = (new_claim or str(local.claim(volume))).partition("/")
+    if dns1123_label(namespace) or dns1123_subdomain(claim_name):
+        stop("name the new PVC with --as NAMESPACE/PVC", 2)
+    claim = msgspec.structs.replace(local.claim(volume), namespace=namespace, name=claim_name)
+    if entry is not None and (entry.reason != DELETED or volume in local.names()):
+        volume = f"pvc-{uuid.uuid4()}"
+    objects = _manifests(local.directory / volume, claim, config.node_name)
+
+    def recover() -> None:
+        local.record_claim(volume, claim)
+        if entry is not None:
+            local.undelete(entry, volume)
+
+    async def create(client: RestClient) -> None:
+        live_claim = await client.find(inventory.claim_path(str(claim)))
+        if live_claim and live_claim["spec"].get("volumeName") != volume:
+            raise SettingsError(f"PVC {claim} exists with another volume; delete it first, or pass --as")
+        live = await client.find(f"{VOLUMES}/{volume}")
+        if live and (str(ClaimRecord.of(live)) != str(claim) or live["status"].get("phase") in ("Released", "Failed")):
+            raise SettingsError(f"PersistentVolume {volume} still exists; see `kubectl describe pv {volume}`")
+        recover()
+        for collection, body in objects.items():
+            with tolerate(409):
+                await client.create(collection, body)
+
+    if config.role == "worker":
+        recover()
+        click.echo("Create these objects with `kubectl apply -f -`:", err=True)
+        click.echo("---\n".join(map(to_yaml, objects.values())), nl=False)
+    else:
+        inventory.call(config, layout, create)
+        click.echo(f"PVC {claim} has the data in {local.directory / volume}.")
+
+
+def _find(local: StandardVolumes, name: str) -> tuple[str, TrashEntry | None]:
+    """Returns the volume that the user means, and its entry if it is in the trash."""
+
+    def matches(volume: str, path: Path) -> bool:
+        return name in (volume, str(local.claim(volume)), path.name, str(path))
+
+    found: list[tuple[str, TrashEntry | None]]
+    found = [(entry.volume, entry) for entry in local.trashed() if matches(entry.volume, entry.path)]
+    found = found or [(volume, None) for volume in local.names() if matches(volume, local.directory / volume)]
+    if len(found) != 1:
+        stop(f"{len(found)} volumes of this node match {name!r}; pass a PATH from `skiff volumes list`")
+    return found[0]
+
+
+def _manifests(path: Path, claim: ClaimRecord, node: str) -> dict[str, Obj]:
+    """Returns a namespace, and a PersistentVolume and PVC that are reserved for each other, by API collection."""
+    reference, size = {"namespace": claim.namespace, "name": claim.name}, {"storage": claim.size}
+    shared = {"accessModes": ["ReadWriteOnce"], "storageClassName": claim.storage_class}
+    return {
+        "/api/v1/namespaces": {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": claim.namespace}},
+        VOLUMES: {
+            "apiVersion": "v1",
+            "kind": "PersistentVolume",
+            "metadata": {"name": path.name, "annotations": {PROVISIONED_BY: PROVISIONER}},
+            "spec": {
+                **shared,
+                "capacity": size,
+                "claimRef": reference,
+                "persistentVolumeReclaimPolicy": "Delete",
+                "local": {"path": str(path)},
+                "nodeAffinity": inventory.affinity_to(node),
+            },
+        },
+        f"/api/v1/namespaces/{claim.namespace}/persistentvolumeclaims": {
+            "apiVersion": "v1",
+            "kind": "PersistentVolumeClaim",
+            "metadata": reference,
+            "spec": {**shared, "resources": {"requests": size}, "volumeName": path.name},
+        },
+    }
+
+
+@volumes.command(short_help="Move all volumes to another directory or disk.")
+@click.argument("directory", type=click.Path(path_type=Path, file_okay=False))
+@STATE_DIR
+@YES
+def move(directory: Path, state_dir: Path, yes: bool) -> None:
+    """Move this node's volumes to DIRECTORY, where new ones are then created. A running node is stopped meanwhile."""
+    layout, say = Layout.of(state_dir), Progress(SystemClock()).say
+    directory = Path(os.path.abspath(directory))
+    settings.of(layout)
+    was_running = launch.supervisor_pid(layout) != 0
+    if was_running and not yes and not confirm("This stops the node and its pods meanwhile. Continue?", "--yes"):
+        stop("nothing was moved")
+    with backup_lock(layout, say), workflow.lock(layout, say):
+        try:
+            _relocate(layout, directory, say)
+        except OSError as error:
+            stop(f"the volumes stay where they were: {error}; `skiff up` starts the node")
+        say(f"the volumes are in {directory}")
+        if was_running:
+            startup.start_node(settings.of(layout), layout, say)
+
+
+def _relocate(layout: Layout, directory: Path, say: workflow.Say) -> None:
+    def finish() -> None:
+        setting = "" if directory == layout.default_volumes else str(directory)
+        settings.save(layout.settings, msgspec.structs.replace(settings.of(layout), volumes_dir=setting))
+        storage.accept(layout)
+        journal.remove(directory / volume_data.STAGING)
+
+    storage.check_mounts(layout)
+    if (interrupted := journal.pending(layout)) and interrupted.subject == str(directory):
+        return journal.complete(layout, interrupted, finish)
+    old = _open(layout).directory
+    if directory.resolve() == old.resolve():
+        return None
+    storage.check_volumes(layout)
+    volume_data.check_new_directory(old, directory, layout)
+    with volume_data.staging_directory(directory, layout) as staging:
+        if node_state.has_run(layout):
+            teardown.stop_node(layout, say)
+        moves = volume_data.relocate(old, staging, say)
+        journal.complete(
+            layout, journal.begin(layout, f"skiff volumes move {directory}", str(directory), moves), finish
+        )

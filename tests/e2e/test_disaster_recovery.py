@@ -1,0 +1,264 @@
+"""`make test-backup`: real data survive the loss of a host, a datastore, a namespace and a directory.
+
+SKIFF_TEST_BACKUP names a conda environment with PostgreSQL and SeaweedFS.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import yaml
+
+from cri_shim.images.built_in import TOOLBOX_IMAGE
+from lab.hosts import SKIFF, Host, Lan, connect, disconnect
+from skiff.cluster.config.settings import Layout
+from tests.e2e.cluster import eventually, kubectls
+from tests.e2e.test_backup import APPLICATION
+
+pytestmark = pytest.mark.timeout(3600)
+TOOLS = Path(os.environ.get("SKIFF_TEST_BACKUP", ""))
+POSTGRES = """
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: {name: app}
+spec:
+  selector: {matchLabels: {app: app}}
+  template:
+    metadata:
+      labels: {app: app}
+      annotations: {backup.skiff.dev/pre-hook: pg_dump -f /data/dump.sql && psql -c checkpoint}
+    spec:
+      securityContext: {runAsUser: 70}
+      containers:
+        - name: app
+          image: skiff.local/postgres:1
+          command: [sh, -ec, "[ -d $PGDATA ] || initdb --no-sync; exec postgres -c autovacuum=off -c max_wal_size=64MB"]
+          volumeMounts: [{name: data, mountPath: /data}]
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+"""
+#: 200,000 random rows of 1 KiB.
+FILL = """create table t as select n, (select string_agg(md5(random()::text || n || part), '')
+from generate_series(1, 32) part) from generate_series(1, 200000) n"""
+
+
+@pytest.fixture
+def hosts() -> Iterator[list[Host]]:
+    directory = Path(tempfile.mkdtemp(prefix="skiff-", dir="/var/lib"))
+    directory.chmod(0o711)
+    (directory / "password").write_text("correct horse\n")
+    lan = Lan(f"skiff-backup{os.getpid()}", "10.89.95")
+    found = [Host(name, number, directory / name, lan) for number, name in enumerate("abcd", 1)]
+    connect(found)
+    try:
+        yield found
+    finally:
+        for host in found:
+            host.lose_power()
+        for host in found:
+            if Layout.of(host.folder).settings.exists():
+                host.skiff("delete", "--yes", "--grace-period=0", check=False)
+        disconnect(found)
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def skiff(host: Host, *words: str, code: int = 0) -> str:
+    done = host.skiff(*words, check=False)
+    print(f"{host.name}$ skiff {words[0]}\n{done.stdout}{done.stderr}", flush=True)
+    assert done.returncode == code, host.logs()
+    return done.stdout + done.stderr
+
+
+def own_cgroup(host: Host) -> str:
+    """A kubelet removes the cgroups of pods that it does not know."""
+    return f"--extra-config=kubelet.cgroup-root={host.namespace}"
+
+
+def kubectl(host: Host, *words: str, stdin: str = "") -> bytes:
+    command = host.command(kubectls()[-1], f"--kubeconfig={host.kubeconfigs / 'admin.conf'}", *words)
+    done = subprocess.run(command, input=stdin.encode(), capture_output=True, timeout=900, check=False)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def shell(host: Host, script: str, namespace: str = "default") -> str:
+    words = "exec", "-n", namespace, "app-0", "--", "sh", "-ec", script
+    return eventually(lambda: kubectl(host, *words), script, seconds=180, pause=1).decode().strip()
+
+
+def repository_flags(host: Host, location: object) -> tuple[str, str]:
+    return f"--repository={location}", f"--password-file={host.folder.parent / 'password'}"
+
+
+def start_s3(host: Host) -> str:
+    """Returns the location of a repository on a SeaweedFS that requires the credentials in the environment."""
+    keys = {"accessKey": os.environ["AWS_ACCESS_KEY_ID"], "secretKey": os.environ["AWS_SECRET_ACCESS_KEY"]}
+    identity = {"name": "backup", "credentials": [keys], "actions": ["Admin", "Read", "Write", "List"]}
+    host.folder.mkdir()
+    (config := host.folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+    sizes = "-master.volumeSizeLimitMB=256", "-volume.max=40"
+    flags = f"-dir={host.folder}", f"-ip={host.address}", "-s3", f"-s3.config={config}", *sizes
+    host.start("weed", TOOLS / "bin/weed", "server", *flags)
+    url = f"http://{host.address}:8333"
+    eventually(lambda: "AccessDenied" in host.run("curl", "-s", "--noproxy", "*", f"{url}/backups"), "S3 responds")
+    return f"s3:{url}/backups/home"
+
+
+def write_postgres_context(context: Path) -> None:
+    files = [TOOLS / "bin" / name for name in ("postgres", "initdb", "psql", "pg_dump")]
+    files += [TOOLS / "lib/plpgsql.so", TOOLS / "lib/dict_snowball.so"]
+    libraries = re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", *files], text=True))
+    for path in {os.path.normpath(path) for path in (*map(str, files), *libraries)}:
+        (target := context / f"root{path}").parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(path, target)
+    unused = shutil.ignore_patterns("doc", "man", "terminfo", "locale")
+    shutil.copytree(TOOLS / "share", context / f"root{TOOLS}/share", ignore=unused)
+    (context / "root/etc").mkdir()
+    (context / "root/etc/passwd").write_text("postgres:x:70:70::/data:/bin/sh\n")
+    environment = f"PATH={TOOLS}/bin:/bin:/usr/bin PGDATA=/data/pg"
+    (context / "Dockerfile").write_text(f"FROM {TOOLBOX_IMAGE}\nCOPY root /\nENV {environment}\n")
+
+
+def dump_checksum(host: Host, *command: str) -> str:
+    dump = kubectl(host, "exec", "app-0", "--", *command)
+    assert len(dump) > 200_000_000
+    assert b"database dump complete" in dump[-300:]
+    # Each dump has a random key for psql's \restrict.
+    checksum = hashlib.sha256(re.sub(rb"\n\\(un)?restrict \w+", b"", dump)).hexdigest()
+    print(f"{host.name}: {' '.join(command)}: {len(dump)} bytes, SHA-256 {checksum}", flush=True)
+    return checksum
+
+
+def test_postgresql_moves_to_another_host_through_s3(
+    hosts: list[Host], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new, server, _ = hosts
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "test-key")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "test-secret")
+    monkeypatch.setenv("NO_PROXY", server.address)
+    repository = repository_flags(old, start_s3(server))
+    skiff(old, "up", "--no-kubeconfig", own_cgroup(old))
+    write_postgres_context(tmp_path)
+    skiff(old, "image", "build", "-t", "skiff.local/postgres:1", str(tmp_path))
+    kubectl(old, "apply", "-f-", stdin=POSTGRES)
+    shell(old, "psql -c 'select 1'")
+    kubectl(old, "exec", "app-0", "--", "psql", "-c", FILL)
+    checksum = dump_checksum(old, "pg_dump")
+
+    skiff(old, "backup", *repository, "--every=24h", "--keep=1")
+    with monkeypatch.context() as patch:
+        patch.delenv("AWS_SECRET_ACCESS_KEY")  # as for the supervisor after a boot
+        added = re.findall(r"([\d.]+) MB are new", skiff(old, "backup", "--now"))
+    assert 0 < sum(map(float, added)) < 50, "the second backup is incremental"
+    skiff(old, "delete", "--yes")
+    assert not old.folder.exists()
+
+    (new.folder / "lost+found").mkdir(parents=True)
+    assert skiff(new, "backup", "--list", *repository).count("default/data-app-0") == 1
+    assert "wrong password" in skiff(new, "restore", repository[0], f"--password-file={__file__}", code=1)
+    skiff(new, "restore", *repository)
+    skiff(new, "up", "--no-kubeconfig")
+    shell(new, "psql -c 'select 1'")
+    assert dump_checksum(new, "pg_dump") == checksum
+    assert dump_checksum(new, "cat", "/data/dump.sql") == checksum
+
+
+def deploy(control_plane: Host, node: Host) -> None:
+    """Runs the application on a node, in a namespace of the node's name, with "saved" in its volume."""
+    objects = list(yaml.safe_load_all(APPLICATION))
+    objects[0]["spec"]["template"]["spec"]["nodeSelector"] = {"kubernetes.io/hostname": node.name}
+    kubectl(control_plane, "create", "namespace", node.name)
+    kubectl(control_plane, "apply", "-n", node.name, "-f-", stdin=yaml.safe_dump_all(objects))
+    shell(control_plane, "echo saved | tee /data/file", node.name)
+
+
+def join(control_plane: Host, node: Host, *token_flags: str) -> None:
+    output = control_plane.skiff("token", "create", *token_flags).stdout
+    skiff(node, *output[output.index("join --") :].splitlines()[0].split(), own_cgroup(node))
+
+
+def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[Host]) -> None:
+    first, second, third, worker = hosts
+    repository = repository_flags(first, first.folder.parent / "repository")
+    skiff(first, "up", "--no-kubeconfig", own_cgroup(first))
+    for host in (second, third):
+        join(first, host, "--control-plane")
+    join(first, worker)
+    deploy(first, second)
+    deploy(first, worker)
+    skiff(second, "backup", *repository, code=3)
+    assert "PVC d/data-app-0 on node d has no current backup" in skiff(first, "backup", *repository, code=3)
+    skiff(worker, "backup", *repository)
+    skiff(first, "backup", *repository)
+    kubectl(first, "create", "configmap", "later")
+    for host in (second, worker):
+        shell(first, "echo later | tee /data/file", host.name)
+
+    assert "`skiff down`" in skiff(first, "restore", *repository, "--yes", code=1)
+    for host in (second, third):
+        skiff(host, "down")
+    skiff(first, "restore", *repository, "--yes")
+    skiff(first, "up", "--no-kubeconfig")
+    assert "`skiff join" in skiff(second, "up", "--no-kubeconfig", code=1)
+    for host in (second, third):
+        join(first, host, "--control-plane")
+    assert b"later" not in kubectl(third, "get", "configmaps")
+    assert [shell(first, "cat /data/file", host.name) for host in (second, worker)] == ["later", "later"]
+
+    skiff(worker, "restore", *repository, "--yes", code=1)
+    skiff(worker, "restore", *repository, "--overwrite-volumes")
+    skiff(worker, "up")
+    assert shell(first, "cat /data/file", worker.name) == "saved"
+
+
+def test_one_node_survives_a_killed_restore_a_deletion_and_two_moves(hosts: list[Host]) -> None:
+    host = hosts[0]
+    layout, disk = Layout.of(host.folder), host.folder.parent / "disk"
+    skiff(host, "up", "--no-kubeconfig", own_cgroup(host))
+    skiff(host, "backup", "--scheduled")
+    deploy(host, host)
+    skiff(host, "backup", "--scheduled")
+    empty, good = (line.split() for line in skiff(host, "backup", "--list").splitlines()[-2:])
+    assert (empty[-1], good[-1]) == ("empty", "-")
+
+    kubectl(host, "delete", "namespace", "a")
+    eventually(lambda: not kubectl(host, "get", "pv"), "the PersistentVolume is deleted")
+    skiff(host, "volumes", "undelete", "a/data-app-0")
+    skiff(host, "restore", good[0], "--namespace=a")
+    assert shell(host, "cat /data/file", "a") == "saved"
+
+    skiff(host, "certs", "rotate-ca", "--yes", "--grace-period=1s")
+    skiff(host, "certs", "rotate-encryption-key")
+    rotated = (layout.pki / "ca.crt").read_bytes()
+    with subprocess.Popen(host.command(SKIFF, "restore", good[0], "--yes")) as restoring:
+        eventually(layout.move_journal.exists, "the restore has begun to move files", pause=0.0002)
+        restoring.send_signal(signal.SIGKILL)
+    assert "`skiff restore" in skiff(host, "up", "--no-kubeconfig", code=1)
+    skiff(host, "restore")
+    assert (layout.pki / "ca.crt").read_bytes() == rotated
+
+    host = hosts[0] = replace(host, folder=host.folder.rename(host.folder.with_name("moved")))
+    skiff(host, "up", "--no-kubeconfig")
+    assert shell(host, "echo $PASSWORD $(cat /data/file)", "a") == "hush saved"
+
+    disk.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "disk", disk], check=True)
+    try:
+        skiff(host, "volumes", "move", str(disk), "--yes")
+        assert shell(host, "cat /data/file; echo moved > /data/new", "a") == "saved"
+        assert [path.read_text() for path in disk.glob("pvc-*/new")] == ["moved\n"]
+    finally:
+        host.skiff("delete", "--yes", check=False)
+        subprocess.run(["umount", "-l", disk], check=True)

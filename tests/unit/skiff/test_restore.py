@@ -1,0 +1,197 @@
+"""Restoring in place and moving volumes: nothing is lost, wherever the command is interrupted."""
+
+from __future__ import annotations
+
+import errno
+import itertools
+import shutil
+import socket
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+import pytest
+import yaml
+from click.testing import CliRunner, Result
+
+from component_base.clock import SystemClock
+from component_base.pki import write_private
+from skiff.__main__ import root
+from skiff.cluster.backup import archive, datastore, journal
+from skiff.cluster.config import node_state, settings
+from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, Ports, SettingsError
+from skiff.cluster.host import storage
+from skiff.cluster.pki import certificates
+
+WAL = "member/wal/0.wal"
+
+
+@pytest.fixture(autouse=True)
+def no_slow_parts(monkeypatch: pytest.MonkeyPatch) -> None:
+    """tests/integration restores a real datastore."""
+
+    def build(_: ClusterSettings, snapshot: Path, target: Path) -> None:
+        write_private(target / WAL, snapshot.read_bytes())
+
+    monkeypatch.setattr(datastore, "build_data_directory", build)
+    monkeypatch.setattr(journal, "sync_filesystem", lambda _: None)
+    monkeypatch.setattr("os.fsync", lambda _: None)
+
+
+def make_node(directory: Path, name: str) -> Layout:
+    layout, config = Layout.of(directory), ClusterSettings(node_name=name, node_ip="127.0.0.1")
+    settings.save(layout.settings, config)
+    certificates.ensure(config, layout, SystemClock())
+    write_private(layout.etcd / WAL, f"datastore of {name}".encode())
+    write_private(layout.default_volumes / "pvc-1/file", b"data")
+    (layout.etcd / "lost+found").mkdir()
+    node_state.update(layout, cluster_id="ours")
+    return layout
+
+
+@pytest.fixture(scope="module")
+def saved(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A backup by node b, whose CAs and encryption key have since been rotated."""
+    node = make_node(tmp_path_factory.mktemp("b"), "b")
+    files = {str(path.relative_to(node.state)): path for path in (node.settings, *node.pki.rglob("*.*"))}
+    summary = archive.Summary(cluster_id="ours", volumes=("pvc-1",))
+    archive.write_archive(node.state / "saved.tar", {**files, archive.STORE: node.etcd / WAL}, summary)
+    return node.state / "saved.tar"
+
+
+@pytest.fixture(scope="module")
+def template(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    return make_node(tmp_path_factory.mktemp("a"), "a").state
+
+
+@pytest.fixture
+def node(template: Path, tmp_path: Path) -> Layout:
+    return Layout.of(shutil.copytree(template, tmp_path / "s"))
+
+
+def skiff(layout: Layout, *words: str | Path, code: int | None = 0) -> Result:
+    done = CliRunner().invoke(root, [*map(str, words), f"--state-dir={layout.state}"], catch_exceptions=False)
+    assert code in (None, done.exit_code), done.output
+    return done
+
+
+def contents(directory: Path) -> dict[Path, bytes]:
+    return {path.relative_to(directory): path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+
+
+def encryption_keys(state: Path) -> list[object]:
+    return yaml.safe_load((state / "pki" / ENCRYPTION).read_text())["resources"][0]["providers"][0]["aesgcm"]["keys"]
+
+
+def assert_restored(node: Layout) -> None:
+    journal.check_finished(node)
+    storage.check(node)
+    assert (node.etcd / WAL).read_text() == "datastore of b"
+    assert (min(node.before_restore.iterdir()) / "etcd" / WAL).read_text() == "datastore of a"
+    assert (node.default_volumes / "pvc-1/file").read_text() == "data"
+    assert (node.etcd / "lost+found").is_dir()
+
+
+def test_in_place_keeps_name_and_rotated_keys(node: Layout, saved: Path, template: Path) -> None:
+    for _ in range(2):
+        skiff(node, "restore", saved, "--yes")
+    assert_restored(node)
+    assert settings.of(node).node_name == "a"
+    assert (node.pki / "ca.key").read_bytes() == (template / "pki/ca.key").read_bytes()
+    assert encryption_keys(node.state) == encryption_keys(template) + encryption_keys(saved.parent)
+
+
+@pytest.mark.parametrize("damaged", ["pki/ca.key", "node.json"])
+def test_damaged_or_foreign_keys_are_moved_aside(node: Layout, saved: Path, damaged: str) -> None:
+    (node.state / damaged).write_text("{}")
+    before = contents(node.pki)
+    skiff(node, "restore", saved, "--yes")
+    assert_restored(node)
+    assert contents(node.pki) == contents(saved.parent / "pki")
+    assert contents(min(node.before_restore.iterdir()) / "pki") == before
+
+
+def test_damaged_settings_and_deleted_volumes_come_back(node: Layout, saved: Path) -> None:
+    node.settings.write_text("{")
+    (node.default_volumes / ".trash").mkdir()
+    (node.default_volumes / "pvc-1").rename(node.default_volumes / ".trash/1.deleted.pvc-1")
+    skiff(node, "restore", saved, "--yes")
+    assert_restored(node)
+
+
+def test_nothing_changes_without_confirmation(node: Layout, saved: Path, template: Path) -> None:
+    assert "pass --yes" in skiff(node, "restore", saved, code=1).output
+    assert "name is empty" in skiff(node, "restore", saved, "--yes", "--namespace=", code=2).output
+    assert contents(node.state) == contents(template)
+
+
+def test_a_new_disk_is_accepted(tmp_path: Path, saved: Path) -> None:
+    (tmp_path / "lost+found").mkdir()
+    assert "1 of 1 PersistentVolumes have no data" in skiff(Layout.of(tmp_path), "restore", saved).output
+    assert (tmp_path / "etcd" / WAL).read_text() == "datastore of b"
+
+
+def test_other_control_plane_nodes_must_be_down(node: Layout, saved: Path) -> None:
+    with socket.create_server(("127.0.0.2", 0)) as peer:
+        ports, members = Ports(etcd_peer=peer.getsockname()[1]), ("https://127.0.0.2:2379",)
+        settings.save(node.settings, msgspec.structs.replace(settings.of(node), ports=ports, store_members=members))
+        assert "run `skiff down` on all other" in skiff(node, "restore", saved, "--yes", code=1).output
+    skiff(node, "restore", saved, "--yes")
+    assert settings.of(node).store_members == ()
+
+
+def interrupted(template: Path, parent: Path, is_cross_device: bool, *words: str | Path) -> Iterator[Layout]:
+    """Yields a node for each flush of the journal's moves, on which the command has ended there."""
+    rename, left = Path.rename, 0
+
+    def sync(_: Path) -> None:
+        nonlocal left
+        if (left := left - 1) < 0:
+            raise SystemExit(137)
+
+    def rename_on_one_disk(source: Path, target: Path) -> Path:
+        if is_cross_device and source.parent != target.parent:
+            raise OSError(errno.EXDEV, "Invalid cross-device link")
+        return rename(source, target)
+
+    for step in itertools.count():
+        node, left = Layout.of(shutil.copytree(template, parent / str(step))), step
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(journal, "sync_directory", sync)
+            patch.setattr(journal, "sync_filesystem", sync)
+            patch.setattr(Path, "rename", rename_on_one_disk)
+            if skiff(node, *words, code=None).exit_code == 0:
+                assert step > 4
+                return
+        yield node
+
+
+@pytest.mark.parametrize("is_cross_device", [False, True])
+def test_an_interrupted_restore_resumes(template: Path, saved: Path, tmp_path: Path, is_cross_device: bool) -> None:
+    for node in interrupted(template, tmp_path, is_cross_device, "restore", saved, "--yes"):
+        if journal.pending(node):
+            with pytest.raises(SettingsError, match="was interrupted; run `skiff restore`"):
+                journal.check_finished(node)
+        elif contents(node.state) != contents(template):
+            assert_restored(node)
+        skiff(node, "restore", saved, "--yes")
+        assert_restored(node)
+
+
+@pytest.mark.parametrize("is_cross_device", [False, True])
+def test_an_interrupted_move_of_volumes_resumes(template: Path, tmp_path: Path, is_cross_device: bool) -> None:
+    disk = tmp_path / "disk"
+    for node in interrupted(template, tmp_path, is_cross_device, "volumes", "move", disk):
+        skiff(node, "volumes", "move", disk)
+        assert storage.volumes_directory(node) == disk
+        assert (disk / "pvc-1/file").read_text() == "data"
+        assert (node.default_volumes / "pvc-1").readlink() == disk / "pvc-1"
+        skiff(node, "volumes", "move", node.default_volumes)
+        shutil.rmtree(disk)
+        assert (node.default_volumes / "pvc-1/file").read_text() == "data"
+        assert settings.of(node).volumes_dir == ""
+
+
+def test_volumes_do_not_move_among_other_files(node: Layout, tmp_path: Path) -> None:
+    assert "is not empty" in skiff(node, "volumes", "move", tmp_path, code=1).output
+    assert "inside the present" in skiff(node, "volumes", "move", node.default_volumes / "x", code=1).output

@@ -32,10 +32,11 @@ def watched(directories: Path | Iterable[Path], changed: Callable[[], object]) -
 
 def memory_file(content: bytes = b"") -> int:
     """The descriptor of a file in memory without a name; it begins at its end. `/proc/self/fd/N` opens it once more."""
+    flags = 1 | 2  # MFD_CLOEXEC, MFD_ALLOW_SEALING
     if hasattr(os, "memfd_create"):
-        descriptor = os.memfd_create("skiff")
+        descriptor = os.memfd_create("skiff", flags)
     else:
-        descriptor = _call("memfd_create", b"skiff", 1)  # MFD_CLOEXEC
+        descriptor = _call("memfd_create", b"skiff", flags)
     os.write(descriptor, content)
     return descriptor
 

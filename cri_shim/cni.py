@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from component_base.programs import run_program
+from component_base.size_limits import TooLarge
 
 SUPPORTED_VERSIONS = ("0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 PLUGIN_TIMEOUT = 120.0
@@ -156,6 +157,8 @@ class CniClient:
             ended = await run_program([executable], document, environment=environment, seconds=PLUGIN_TIMEOUT)
         except TimeoutError:
             raise CniError(f"cni plugin {kind} {command} took longer than {PLUGIN_TIMEOUT:.0f} s") from None
+        except TooLarge as error:
+            raise CniError(f"cni plugin {kind} {command} failed: {error}") from None
         if ended.code != 0:
             raise CniError(f"cni plugin {kind} {command} failed: {_failure(ended.output, ended.errors)}")
         if command != "ADD":

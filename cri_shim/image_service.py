@@ -7,6 +7,7 @@ from component_base.rpc import CallContext, Code, RpcError
 from cri_shim.assembly import Opened
 from cri_shim.containers.users import id_of
 from cri_shim.images.image_catalog import ImageInfo
+from cri_shim.images.image_documents import MAX_BLOB_BYTES, MAX_USER_LENGTH
 from cri_shim.images.image_refs import LOCAL_DOMAIN, parse_reference
 from cri_shim.images.registry_types import Credentials, RegistryError
 from skiff_pb.cri import runtime_pb2 as cri
@@ -16,14 +17,16 @@ OFFICIAL = "docker.io/library/"
 
 
 def image_message(info: ImageInfo) -> cri.Image:
+    """Describes an image, however malformed: the kubelet's garbage collector only removes those that it is shown."""
+    size = min(max(info.size, 0), MAX_BLOB_BYTES)
     image = cri.Image(
-        id=info.id, repo_tags=sorted(info.tags), repo_digests=sorted(info.digests), size=info.size, pinned=info.pinned
+        id=info.id, repo_tags=sorted(info.tags), repo_digests=sorted(info.digests), size=size, pinned=info.pinned
     )
     user = info.user.partition(":")[0]
     if (uid := id_of(user)) is not None:
         image.uid.value = uid
     else:
-        image.username = user
+        image.username = user[:MAX_USER_LENGTH].encode(errors="replace").decode()
     return image
 
 
@@ -34,15 +37,9 @@ class ImageService:
         self._unreachable: dict[str, int] = {}
 
     async def list_images(self, request: cri.ListImagesRequest, _: CallContext) -> cri.ListImagesResponse:
-        wanted, images = request.filter.image.image, []
-        for info in [await self._find(wanted)] if wanted else await self._kept.list():
-            if info is None:
-                continue
-            try:
-                images.append(image_message(info))
-            except (ValueError, TypeError, AttributeError) as error:  # its maker wrote what fits in no message
-                logger.warning("image %s is left out of the list: %s", info.id, error)
-        return cri.ListImagesResponse(images=images)
+        wanted = request.filter.image.image
+        found = [await self._find(wanted)] if wanted else await self._kept.list()
+        return cri.ListImagesResponse(images=[image_message(info) for info in found if info is not None])
 
     async def _find(self, text: str) -> ImageInfo | None:
         try:

@@ -58,6 +58,8 @@ class HttpConnection(asyncio.Protocol):
         self.status = 0
         self.headers: list[tuple[bytes, bytes]] = []
         self._size = 0
+        #: Bytes received since the last part of the body. The parser buffers an unfinished header without a limit.
+        self._framing = 0
         self._read_head = self._complete = False
         self._until_closed = True
         self._chunks: deque[bytes] = deque()
@@ -145,10 +147,14 @@ class HttpConnection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         self._heard = self._loop.time()
+        self._framing += len(data)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
             self._fail(httpx.RemoteProtocolError(f"this is no HTTP answer: {error}"))
+            return
+        if self._framing > MAX_HEAD_BYTES:
+            self._fail(httpx.RemoteProtocolError(f"the response's headers are larger than {MAX_HEAD_BYTES} bytes"))
             return
         if self._held > HIGH_WATER and not self._paused and self._transport is not None:
             self._paused = True
@@ -217,6 +223,7 @@ class HttpConnection(asyncio.Protocol):
             self.status, self._read_head = status, True
 
     def on_body(self, part: bytes) -> None:
+        self._framing = 0
         self._chunks.append(part)
         self._held += len(part)
 

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from enum import IntEnum
 
 from component_base.clock import Clock
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel
 from component_base.rpc import ClientTls, RpcError
 from component_base.tasks import spawn
 from skiff_pb.etcd import rpc_pb2
@@ -53,7 +53,10 @@ class Endpoints:
         self._clock = clock
         self._moved = moved
         gone = GONE_SECONDS if len(endpoints) > 1 else None
-        self._named = {target: Http2Channel(target, tls, gone_seconds=gone) for target in map(target_of, endpoints)}
+        self._named = {
+            target: Http2Channel(target, tls, gone_seconds=gone, max_message_bytes=DATASTORE_MESSAGE_BYTES)
+            for target in map(target_of, endpoints)
+        }
         self._learned: dict[str, Http2Channel] = {}
         self.all = list(self._named.values())
         self.present = self.all[0]
@@ -83,7 +86,7 @@ class Endpoints:
         self._learned = {
             target: earlier.pop(target)
             if target in earlier
-            else Http2Channel(target, self._tls, gone_seconds=GONE_SECONDS)
+            else Http2Channel(target, self._tls, gone_seconds=GONE_SECONDS, max_message_bytes=DATASTORE_MESSAGE_BYTES)
             for target in map(target_of, urls)
             if target not in self._named
         }

@@ -15,11 +15,13 @@ from typing import Any
 import msgspec
 
 from apimachinery import Obj, timestamps
+from component_base.size_limits import TooLarge
 from kubeclient.connections import Reply
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 
 GROUP = "client.authentication.k8s.io"
+MAX_OUTPUT_BYTES = 1 << 20
 
 
 class Status(msgspec.Struct, frozen=True):
@@ -59,8 +61,9 @@ def ask(plugin: Obj, cluster: Obj) -> Obj:
     try:
         argv = [command, *map(str, plugin.get("args") or ())]
         stdin = None if talks else subprocess.DEVNULL
-        ended = subprocess.run(argv, env=environment, stdin=stdin, stdout=subprocess.PIPE, check=True)
-        answer = msgspec.json.decode(ended.stdout, type=ExecCredential)
+        answer = msgspec.json.decode(_output(argv, environment, stdin), type=ExecCredential)
+    except TooLarge as error:
+        raise KubeConfigError(f"{command} gave no credentials: {error}") from None
     except OSError as error:
         hint = f"\n{plugin['installHint'].strip()}" if plugin.get("installHint") else ""
         raise KubeConfigError(f"{command}, which has your credentials, cannot run: {error.strerror}{hint}") from None
@@ -103,3 +106,16 @@ class UserClient(RestClient):
         await reply.close()
         await self.fresh(config)
         return await super()._send(*request, **more)
+
+
+def _output(argv: list[str], environment: dict[str, str], stdin: int | None) -> bytes:
+    """Runs a plugin and returns its standard output. Raises OSError, TooLarge or CalledProcessError."""
+    with subprocess.Popen(argv, env=environment, stdin=stdin, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        output = process.stdout.read(MAX_OUTPUT_BYTES + 1)
+        if len(output) > MAX_OUTPUT_BYTES:
+            process.kill()
+            raise TooLarge(MAX_OUTPUT_BYTES, "its output")
+    if process.returncode:
+        raise subprocess.CalledProcessError(process.returncode, argv)
+    return output

@@ -20,6 +20,7 @@ from apimachinery import Obj
 from apimachinery.errors import StatusError, from_body, tolerate
 from component_base.clock import Clock, SystemClock
 from component_base.late_httpx import httpx
+from component_base.size_limits import chunks_of, read_limited
 from component_base.tallies import Counter, Durations
 from kubeclient.connections import CONNECT_SECONDS, Connections, Reply, Wire, target
 from kubeclient.kubeconfig import KubeConfig, TokenSource
@@ -156,8 +157,8 @@ class RestClient:
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
-    async def get(self, path: str, params: Params | None = None) -> Obj:
-        return await self._json("GET", path, params=params)
+    async def get(self, path: str, params: Params | None = None, max_bytes: int | None = None) -> Obj:
+        return await self._json("GET", path, params=params, max_bytes=max_bytes)
 
     async def find(self, path: str) -> Obj | None:
         """None if there is no such object."""
@@ -222,13 +223,18 @@ class RestClient:
         content: bytes | None = None,
         params: Params | None = None,
         headers: Mapping[str, str] | None = None,
+        max_bytes: int | None = None,
     ) -> RestResponse:
-        """Any request; raises StatusError for 4xx and 5xx."""
+        """Sends any request. Raises StatusError for 4xx and 5xx, and TooLarge for a body of more than `max_bytes`.
+
+        Set that limit if the response is written by anything but the apiserver itself.
+        """
         where = target(path, _pairs(params))
         reply = await self._send(method, where, headers or {}, content, self.request_seconds)
         try:
             await _accepted(reply)
-            return RestResponse(reply.status, await reply.body(), reply.header("warning"))
+            body = await (reply.body() if max_bytes is None else read_limited(chunks_of(reply.chunk), max_bytes))
+            return RestResponse(reply.status, body, reply.header("warning"))
         finally:
             await reply.close()
 
@@ -272,10 +278,13 @@ class RestClient:
         body: Any = None,
         params: Params | None = None,
         content_type: str = "application/json",
+        max_bytes: int | None = None,
     ) -> Obj:
         content = body if body is None or isinstance(body, bytes) else msgspec.json.encode(body)
         headers = {"Content-Type": content_type} if content is not None else {}
-        response = await self.request(method, path, content=content, params=params, headers=headers)
+        response = await self.request(
+            method, path, content=content, params=params, headers=headers, max_bytes=max_bytes
+        )
         try:
             answer: Obj = msgspec.json.decode(response.content) if response.content else {}
         except msgspec.DecodeError as error:
@@ -289,7 +298,7 @@ class RestClient:
 
 async def _accepted(reply: Reply) -> None:
     if reply.status >= 400:
-        raise refusal(reply.status, await reply.body())
+        raise refusal(reply.status, await read_limited(chunks_of(reply.chunk), MAX_EVENT_BYTES))
 
 
 def _pairs(params: Params | None) -> list[tuple[str, str]]:

@@ -9,7 +9,7 @@ from typing import Any
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.hosts import outward_address
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.rng import system_rng
 from component_base.tasks import all_of, clock_changed, keep_up, run_until
 from kubeclient.events import EventRecorder
@@ -45,8 +45,14 @@ async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
     """Runs until `stop`. Raises KubeConfigError and OSError, for the user, before anything has started."""
     clock = SystemClock()
     client = RestClient(await ensure_identity(settings, clock), "kubelet", clock)
-    images = Http2Channel(settings.image_service_endpoint) if settings.image_service_endpoint else None
-    runtime = CriClient(Http2Channel(settings.container_runtime_endpoint), images)
+    images = (
+        Http2Channel(settings.image_service_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES)
+        if settings.image_service_endpoint
+        else None
+    )
+    runtime = CriClient(
+        Http2Channel(settings.container_runtime_endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES), images
+    )
     events = EventRecorder(client, "kubelet", settings.hostname, clock)
     api = ApiInTurns(client, REQUESTS_FOR_PODS)
     agent = Agent(settings, api, runtime, events, clock, await asyncio.to_thread(read_machine))

@@ -35,6 +35,8 @@ log = logging.getLogger(__name__)
 T = TypeVar("T")
 #: The best score that an extender gives.
 BEST = 10
+#: In addition to the nodes of the request, which a filter returns, possibly indented.
+MAX_RESPONSE_BYTES = 16 << 20
 
 
 class ExtenderError(ValueError):
@@ -87,7 +89,8 @@ class Extender:
         try:
             async with asyncio.timeout(self._seconds):
                 content = msgspec.json.encode(body)
-                reply = await self._client.request("POST", f"/{action}", content=content, headers=head)
+                limit = MAX_RESPONSE_BYTES + 4 * len(content)
+                reply = await self._client.request("POST", f"/{action}", content=content, headers=head, max_bytes=limit)
             if (code := reply.status) == 200:
                 answer = _lowered(json.loads(reply.content))
                 if isinstance(answer, dict) and answer.get("error"):

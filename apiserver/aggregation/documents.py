@@ -117,7 +117,6 @@ def _object(data: bytes) -> Obj:
 
 
 OPENAPI_SECONDS = 10.0
-MAX_BYTES = 32 * 1024 * 1024
 REFERENCE, PARAMETER = "#/definitions/", "#/parameters/"
 
 
@@ -171,7 +170,7 @@ class RemoteOpenApi:
         try:
             accept = {"accept": "application/json"}
             response = await self._transport.get(backend, path, AGGREGATOR, OPENAPI_SECONDS, accept)
-            if response.status_code != 200 or len(response.content) > MAX_BYTES:
+            if response.status_code != 200:
                 raise ValueError(f"{path} is no document ({response.status_code})")
             _object(response.content)
         except (Unreachable, StatusError, ValueError) as error:

@@ -19,6 +19,7 @@ from apiserver.request.head import uri_of
 from apiserver.webhooks.services import Address, ServiceResolver, describe
 from component_base import server_trust
 from component_base.late_httpx import httpx
+from component_base.size_limits import read_response
 from serving.byte_streams import BackendStream, dial
 from serving.client_certificates import HeaderNames
 
@@ -94,6 +95,8 @@ async def refuse(exchange: Exchange, why: str) -> None:
 
 #: Longer than the pause between two health checks, so that they share a connection: a new one costs a TLS handshake.
 IDLE_SECONDS = 90.0
+#: Of a discovery or OpenAPI document.
+MAX_DOCUMENT_BYTES = 32 * 1024 * 1024
 
 
 class Unreachable(Exception):
@@ -153,7 +156,7 @@ class BackendTransport(TlsClients):
         request = client.build_request("GET", url, headers=sent, extensions=extensions)
         try:
             async with asyncio.timeout(seconds):
-                return await client.send(request)
+                return await read_response(await client.send(request, stream=True), MAX_DOCUMENT_BYTES)
         except TimeoutError:
             raise Unreachable(f'Get "{url}": context deadline exceeded') from None
         except (httpx.RequestError, OSError) as error:

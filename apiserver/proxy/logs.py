@@ -47,6 +47,7 @@ async def answer(
         response = await client.send(request, stream=True)
     except httpx.TransportError as error:
         raise errors.StatusError(500, "", f'Get "{str(request.url).removesuffix("?")}": {target.why(error)}') from error
+    response.headers.pop("content-encoding", None)  # none was requested, and httpx would inflate it without a limit
     try:
         if not 200 <= response.status_code <= 206:
             raise await refusal(response, call.name)

@@ -14,10 +14,12 @@ from apiserver.verbs.core import Core
 from apiserver.verbs.list import answer_page
 from apiserver.verbs.render import virtual
 from component_base.late_httpx import httpx
+from component_base.size_limits import TooLarge, limited_client
 
 #: Returns "" for a healthy service, otherwise what is wrong.
 Probe = Callable[[], Awaitable[str]]
 PROBE_SECONDS = 5.0
+MAX_RESPONSE_BYTES = 64 * 1024
 
 
 def https_probe(port: int) -> Probe:
@@ -25,11 +27,13 @@ def https_probe(port: int) -> Probe:
 
     async def ask() -> str:
         try:
-            async with httpx.AsyncClient(verify=False, timeout=PROBE_SECONDS, trust_env=False) as client:
+            async with limited_client(
+                MAX_RESPONSE_BYTES, verify=False, timeout=PROBE_SECONDS, trust_env=False
+            ) as client:
                 answer = await client.get(f"https://127.0.0.1:{port}/healthz")
         except httpx.ConnectError:
             return f'Get "https://127.0.0.1:{port}/healthz": dial tcp 127.0.0.1:{port}: connect: connection refused'
-        except httpx.HTTPError as error:
+        except (httpx.HTTPError, TooLarge) as error:
             return f'Get "https://127.0.0.1:{port}/healthz": {error}'
         return "" if answer.status_code == 200 else answer.text[:200]
 

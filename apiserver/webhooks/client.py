@@ -23,6 +23,7 @@ from apimachinery.errors import StatusError
 from apiserver.webhooks.services import DEADLINE, Address, ServiceResolver, describe
 from component_base import server_trust
 from component_base.late_httpx import httpx
+from component_base.size_limits import TooLarge, chunks_of, read_limited
 from kubeclient.connections import Connections, target
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 
@@ -116,6 +117,8 @@ class WebhookClient:
                         break
         except TimeoutError:
             raise WebhookError(f'Post "{url}": {DEADLINE}') from None
+        except TooLarge as error:
+            raise WebhookError(str(error)) from None
         except (httpx.TransportError, OSError) as error:
             raise WebhookError(f'Post "{url}": {describe(error, address.authority, hook.server_name)}') from error
         except ValueError as error:
@@ -176,12 +179,8 @@ async def _post(
     except httpx.RemoteProtocolError:  # the other side was closing a kept connection
         reply = await connections.send(*request)
     try:
-        data = bytearray()
-        while chunk := await reply.chunk():
-            data += chunk
-            if len(data) > limit:
-                raise WebhookError(f"the answer is longer than {limit} bytes")
-        return reply.status, bytes(data), "".join(reply.header("location")), "".join(reply.header("retry-after"))
+        data = await read_limited(chunks_of(reply.chunk), limit)
+        return reply.status, data, "".join(reply.header("location")), "".join(reply.header("retry-after"))
     finally:
         await reply.close()
 

@@ -17,6 +17,7 @@ from apiserver.webhooks.services import DEADLINE, describe
 from component_base.clock import Clock
 from component_base.durations import format_duration
 from component_base.late_httpx import httpx
+from component_base.size_limits import limited_client
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError, TokenSource
 from serving.config_file import without_nulls
 
@@ -42,8 +43,8 @@ class ConfiguredServer:
         url = httpx.URL(self.config.server)
         auth = (url.username, url.password) if url.userinfo else None
         self.url = url.copy_with(userinfo=b"")  # messages name it
-        self._client = httpx.AsyncClient(
-            auth=auth, verify=context, timeout=timeout, trust_env=False, follow_redirects=False
+        self._client = limited_client(
+            MAX_ANSWER_BYTES, auth=auth, verify=context, timeout=timeout, trust_env=False, follow_redirects=False
         )
 
     async def post(self, body: bytes, query: bytes = b"") -> httpx.Response:
@@ -97,7 +98,7 @@ class ReviewClient:
             raise
         if response.status_code in (429, 500, 502, 503, 504):
             raise _Momentary(errors.from_body(response.status_code, response.text[:1024]).message)
-        found = json_object(response.content) if len(response.content) <= MAX_ANSWER_BYTES else None
+        found = json_object(response.content)
         if not 200 <= response.status_code < 300 or found is None:
             raise WebhookError(f"{response.url} answers with {response.status_code} and no review")
         if any(found.get(name, review[name]) != review[name] for name in ("apiVersion", "kind")):

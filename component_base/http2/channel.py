@@ -44,6 +44,10 @@ from component_base.tasks import spawn
 _UNREACHED: Final = "failed to connect to all addresses"
 _REFUSED: Final = "the peer takes no new calls"
 NOT_BEGUN: Final = (_UNREACHED, _REFUSED)
+#: Limits of one response: from a plugin, from the container runtime, which lists a whole node, and from the datastore.
+PLUGIN_MESSAGE_BYTES: Final = 16 << 20
+RUNTIME_MESSAGE_BYTES: Final = 128 << 20
+DATASTORE_MESSAGE_BYTES: Final = 2**31 - 1
 _CONNECT_SECONDS: Final = 10.0
 _IDLE_SECONDS: Final = 7200.0
 #: For so long after a failed attempt to connect, new calls fail with the same error.
@@ -118,8 +122,8 @@ class _Method(NamedTuple):
 
 
 class _ClientConnection(Http2Connection):
-    def __init__(self, keepalive_seconds: float) -> None:
-        super().__init__(MAX_STREAM_ID, Keepalive(keepalive_seconds, asks_when_idle=False))
+    def __init__(self, keepalive_seconds: float, max_message_bytes: int = PLUGIN_MESSAGE_BYTES) -> None:
+        super().__init__(max_message_bytes, Keepalive(keepalive_seconds, asks_when_idle=False))
         self._next_id = 1
         self._limits: dict[float, Deadlines[_Call]] = {}
         self.is_leaving = False
@@ -213,7 +217,9 @@ class _ClientConnection(Http2Connection):
             call.finish(_RESETS.get(code, Code.INTERNAL), f"the peer reset the call (HTTP/2 code {code})")
 
     def on_too_large(self, call: _Call, size: int) -> None:
-        self.end(call, Code.RESOURCE_EXHAUSTED, "a message is too large")
+        self.end(
+            call, Code.RESOURCE_EXHAUSTED, f"grpc: received message larger than max ({size} vs. {self._max_message})"
+        )
 
     def on_goaway(self, last_stream_id: int) -> None:
         self.is_leaving = True
@@ -243,11 +249,15 @@ class Http2Channel:
         tls: ClientTls | None = None,
         keepalive_seconds: float = 30.0,
         gone_seconds: float | None = None,
+        max_message_bytes: int = PLUGIN_MESSAGE_BYTES,
     ) -> None:
         """With `gone_seconds` a host that acknowledges nothing for so long counts as lost, and calls fail with
         UNAVAILABLE. Give it if there is another one to go to: a busy process is not mistaken for a lost host, but a
         short break of the network is.
+
+        A response of more than `max_message_bytes` fails its call with RESOURCE_EXHAUSTED.
         """
+        self._max_message_bytes = max_message_bytes
         self._gone_seconds = gone_seconds
         self._connect_seconds = gone_seconds or _CONNECT_SECONDS
         self._target = target
@@ -428,7 +438,7 @@ class Http2Channel:
         return made
 
     def _protocol(self) -> _ClientConnection:
-        return _ClientConnection(self._keepalive)
+        return _ClientConnection(self._keepalive, self._max_message_bytes)
 
     def _method(self, service: ServiceDescriptor, name: str) -> _Method:
         found = self._methods.get((service, name))

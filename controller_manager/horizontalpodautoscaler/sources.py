@@ -18,6 +18,8 @@ CUSTOM = "custom.metrics.k8s.io"
 CUSTOM_VERSIONS = ("v1beta2", "v1beta1")
 #: For custom metrics that do not give their window.
 DEFAULT_WINDOW = 60.0
+#: Metrics adapters are extension servers, whose responses the apiserver only passes on.
+MAX_RESPONSE_BYTES = 16 << 20
 
 
 class Sources:
@@ -92,7 +94,8 @@ class Sources:
 
     async def _items(self, path: str, query: dict[str, str], api: str, single: bool = False) -> Sequence[Obj]:
         try:
-            answer = await self._client.get(path, {key: value for key, value in query.items() if value})
+            params = {key: value for key, value in query.items() if value}
+            answer = await self._client.get(path, params, MAX_RESPONSE_BYTES)
         except failures(ValueError) as error:
             said = str(error) or type(error).__name__
             if said == "404 page not found":  # nobody serves this API
@@ -111,7 +114,7 @@ class Sources:
         """The path of the served version; read anew each time, since metrics servers come and go."""
         start = "unable to fetch metrics from custom metrics API: "
         try:
-            group = await self._client.get(f"/apis/{CUSTOM}")
+            group = await self._client.get(f"/apis/{CUSTOM}", max_bytes=MAX_RESPONSE_BYTES)
         except failures(ValueError) as error:
             if isinstance(error, StatusError) and error.code == 404:
                 raise Unknown(f"{start}no custom metrics API ({CUSTOM}) registered") from error

@@ -110,8 +110,8 @@ _VARIOUS = re.compile(r"([^\w/-]|.[?*{|]).*")
 NO_BACKEND, NO_CERTIFICATE, TAKEN, BAD_PATH = "BackendNotFound", "InvalidCertificate", "AlreadyTaken", "InvalidPath"
 TOO_LARGE, FAILED = "TooLarge", "SyncFailed"
 MAX_PATH = 1024
-#: HAProxy computes every password hash whenever it loads its configuration, which delays everybody's changes.
-MAX_HASH_MILLISECONDS = 5000
+#: HAProxy computes every hash but apr1 whenever it loads its configuration, which delays everybody's changes.
+MAX_HASH_MILLISECONDS = 2500
 #: A path that every application reads as it is written: without variables, escapes, empty or dot segments.
 _LITERAL_PATH = re.compile(r"(/\.?[\w~-][\w.~-]*)*/?")
 _CLOSED_SHARES = (routes.BackendShare(ABSENT),)
@@ -245,7 +245,7 @@ class Routing:
         given, is_nginx = self._ingress.metadata.annotations, class_of(self._ingress) == nginx.CLASS
         self._wishes = nginx.Annotations(self.key, given, is_nginx, self._objects.data, hosts)
         if (users := self._wishes.users) is not None and users not in passwords:
-            cost = sum(map(routes.hash_milliseconds, users.lines))
+            cost = sum(routes.hash_milliseconds(line) for line in users.lines if routes.APR1 not in line)
             if cost + sum(passwords.values()) <= MAX_HASH_MILLISECONDS:
                 passwords[users] = cost
             else:

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 
 from component_base.clock import Clock
 from component_base.late_httpx import httpx
+from component_base.size_limits import TooLarge, chunks_of, read_limited
 from kubeclient.connections import Connections
 from kubeclient.kubeconfig import KubeConfig, TokenSource
 
@@ -108,6 +109,8 @@ log = logging.getLogger(__name__)
 FIRST_GAP = 1.2
 #: A rate is reused for as long as it was measured, but at most for this time.
 FRESH_SECONDS = 10.0
+#: A container takes less than 1 KB.
+MAX_METRICS_BYTES = 8 << 20
 #: An older reading is not used for a rate.
 LONGEST_WINDOW = 120.0
 ANSWER_SECONDS = 5.0
@@ -141,12 +144,12 @@ class KubeletConnections:
             async with asyncio.timeout(ANSWER_SECONDS):
                 reply = await connections.send("GET", path, headers, None, ANSWER_SECONDS)
                 try:
-                    body = (await reply.body()).decode("utf-8", "replace")
+                    body = (await read_limited(chunks_of(reply.chunk), MAX_METRICS_BYTES)).decode("utf-8", "replace")
                 finally:
                     await reply.close()
         except TimeoutError:
             raise NoAnswer(f"{server} does not answer within {ANSWER_SECONDS:g} s") from None
-        except httpx.TransportError as error:
+        except (httpx.TransportError, TooLarge) as error:
             raise NoAnswer(f"{server}: {str(error) or type(error).__name__}") from error
         if reply.status != 200:
             raise NoAnswer(f"{server}{path} answers with {reply.status}: {body[:200]}")

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from cri_shim.assembly import RESTART_SECONDS, Opened, answer_of
 from cri_shim.cgroups import CgroupReader
 from cri_shim.cni import CniClient
@@ -43,7 +43,10 @@ class ContainerdImages(ImageCatalog):
 async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> Opened:
     """`values` are those of the shim's flags. Raises RpcError if containerd does not answer."""
     containerd = Containerd(
-        Http2Channel(values["containerd"]), values["containerd-namespace"], values["snapshotter"], LEASES
+        Http2Channel(values["containerd"], max_message_bytes=RUNTIME_MESSAGE_BYTES),
+        values["containerd-namespace"],
+        values["snapshotter"],
+        LEASES,
     )
     records = ContainerdRecords(containerd, settings.root)
     core = Core(

@@ -27,6 +27,7 @@ from component_base.rpc import Code, RpcError, ignore_missing
 from component_base.tasks import to_thread_to_the_end
 from cri_shim.containerd_client import LEASES, Containerd, service
 from cri_shim.images.image_build import blob_path, digest_of
+from cri_shim.images.image_documents import ImageConfig, ImageManifest, parse
 from cri_shim.images.repair import is_intact, parent_directory, repair_layer, replace_blob, top_directory
 from cri_shim.stdio.log_file import timestamp
 from skiff_pb.containerd import containerd_pb2 as pb
@@ -197,12 +198,15 @@ class ContentStore:
     async def unpack(self, manifest: bytes, lease: str) -> str:
         """Writes the manifest, whose other parts are here, and applies each layer to the snapshot of the ones below.
         Returns the digest of the config, which is the image's id. Its label protects all snapshots.
+
+        Raises ValueError for a malformed manifest or config; the content then goes with the lease.
         """
+        parse(manifest, ImageManifest, "the manifest")
         document = json.loads(manifest)
         config_digest, layers = str(document["config"]["digest"]), document["layers"]
         digest = await self.write_bytes(manifest, lease)
         await self.label_children(digest, [config_digest, *dict.fromkeys(layer["digest"] for layer in layers)])
-        diff_ids = (await self.read_json(config_digest)).get("rootfs", {}).get("diff_ids", [])
+        diff_ids = parse(await self.read(config_digest), ImageConfig, "the image config").rootfs.diff_ids or []
         if len(diff_ids) != len(layers):
             raise RpcError(Code.INVALID_ARGUMENT, f"image has {len(layers)} layers but {len(diff_ids)} diff ids")
         chain = chain_ids(diff_ids)

@@ -41,7 +41,8 @@ class ImageInfo:
     @property
     def process(self) -> Mapping[str, Any]:
         """The config's section with Entrypoint, Cmd, Env, User, WorkingDir and StopSignal."""
-        return self.config.get("config") or {}
+        section = self.config.get("config")
+        return section if isinstance(section, dict) else {}
 
     @property
     def reference(self) -> str:
@@ -97,7 +98,7 @@ class ImageCatalog:
             live.add(named.target.digest)
             try:
                 facts = await self._resolve(named.target.media_type, named.target.digest)
-            except (RpcError, ValueError, KeyError, TypeError, AttributeError) as error:
+            except (RpcError, ValueError, KeyError, TypeError, AttributeError, RecursionError) as error:
                 if isinstance(error, RpcError) and error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
                     raise  # that says nothing about the image
                 # A name without local content, of another architecture, or of another form is no image of this node.
@@ -145,10 +146,13 @@ class ImageCatalog:
             return self._resolved[digest]
         manifest_digest, manifest = await self._manifest(media_type, digest)
         config_digest = manifest["config"]["digest"]
-        config = await self._content.read_json(config_digest)
-        size = manifest["config"].get("size", 0) + sum(layer.get("size", 0) for layer in manifest.get("layers", []))
-        size += await self._content.size(manifest_digest) or 0
-        chain = chain_ids((config.get("rootfs") or {}).get("diff_ids") or [])
+        try:
+            config = await self._content.read_json(config_digest)
+            chain = chain_ids((config.get("rootfs") or {}).get("diff_ids") or [])
+        except (ValueError, TypeError, AttributeError, RecursionError):
+            config, chain = {}, []  # it cannot run, but only what is listed is ever garbage collected
+        sizes = (blob.get("size") for blob in (manifest["config"], *(manifest.get("layers") or ())))
+        size = sum(one for one in sizes if isinstance(one, int)) + (await self._content.size(manifest_digest) or 0)
         resolved = config_digest, config, chain[-1] if chain else "", size
         self._resolved[digest] = resolved
         return resolved

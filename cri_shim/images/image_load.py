@@ -1,6 +1,5 @@
 """Loads images from files (`docker save`, OCI layouts in a tar or a folder), and images built in memory."""
 
-import gzip
 import hashlib
 import json
 import tarfile
@@ -11,14 +10,16 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, BinaryIO, cast
 
+from component_base.size_limits import TooLarge, decompress
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_build import LAYER_TYPE, MANIFEST_TYPE, BuiltImage, blob_path, digest_of, encode_manifest
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, PINNED_LABEL, choose_platform
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES
 from cri_shim.images.image_refs import full_name, parse_reference
 from cri_shim.images.registry_types import INDEX_TYPES
 
 #: What reading a damaged archive raises.
-DAMAGED = (LookupError, TypeError, AttributeError, ValueError, EOFError, zlib.error, tarfile.TarError)
+DAMAGED = (LookupError, TypeError, AttributeError, ValueError, EOFError, zlib.error, tarfile.TarError, TooLarge)
 
 CHUNK = 1 << 20
 
@@ -89,8 +90,12 @@ def chunks(files: ImageFiles, name: str) -> Iterator[bytes]:
 
 
 def read(files: ImageFiles, name: str) -> bytes:
-    data = b"".join(chunks(files, name))
-    return gzip.decompress(data) if data[:2] == b"\x1f\x8b" else data
+    """Reads a manifest, index or config. Raises TooLarge."""
+    with files.open(name) as file:
+        data = file.read(MAX_DOCUMENT_BYTES + 1)
+    if len(data) > MAX_DOCUMENT_BYTES:
+        raise TooLarge(MAX_DOCUMENT_BYTES, name)
+    return decompress(data, MAX_DOCUMENT_BYTES) if data[:2] == b"\x1f\x8b" else data
 
 
 def _missing(name: str) -> ArchiveError:

@@ -11,6 +11,7 @@ from component_base.rpc import Code, RpcError
 from cri_shim.groups import side_tasks
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, choose_platform
+from cri_shim.images.image_documents import ImageManifest, parse
 from cri_shim.images.image_refs import Reference, parse_reference
 from cri_shim.images.registry_types import INDEX_TYPES, Credentials, Manifest, RegistryError
 
@@ -65,7 +66,8 @@ class ImagePuller:
         if "config" not in document or "layers" not in document:
             raise RegistryError(f"{reference}: manifests of type {manifest.media_type} are not supported")
         limit = asyncio.Semaphore(PARALLEL_LAYERS)
-        blobs = {blob["digest"]: int(blob["size"]) for blob in [document["config"], *document["layers"]]}
+        described = parse(manifest.body, ImageManifest, "the manifest")
+        blobs = {described.config.digest: described.config.size} | {one.digest: one.size for one in described.layers}
         async with side_tasks() as start:
             fetching = [start(self._fetch(client, digest, size, lease, limit)) for digest, size in blobs.items()]
             await asyncio.wait(fetching)

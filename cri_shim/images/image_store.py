@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import Any
 
 from component_base.clock import SystemClock
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.rng import system_rng
 from cri_shim.containerd_client import Containerd
 from cri_shim.images.built_in import GO_ARCHITECTURES, pause_image, toolbox_image
@@ -53,7 +53,7 @@ class Images:
 @asynccontextmanager
 async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None) -> AsyncIterator[Images]:
     """`mirrors`: the URL to use for a registry, by its host."""
-    channel = Http2Channel(containerd)
+    channel = Http2Channel(containerd, max_message_bytes=RUNTIME_MESSAGE_BYTES)
     try:
         yield Images(Containerd(channel, NAMESPACE), mirrors)
     finally:

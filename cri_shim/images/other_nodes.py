@@ -16,7 +16,9 @@ from msgspec import convert
 
 from apimachinery import Obj
 from component_base.rpc import RpcError
+from component_base.size_limits import read_limited
 from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES
 from cri_shim.images.image_pull import ImagePuller
 from cri_shim.images.image_refs import Reference
 from cri_shim.images.registry_types import Manifest, RegistryError
@@ -42,7 +44,7 @@ class ImageOfNode:
 
     async def manifest(self, wanted: str) -> Manifest:
         async with self.blob(digest := self.found["digest"]) as chunks:
-            body = b"".join([chunk async for chunk in chunks])
+            body = await read_limited(chunks, MAX_DOCUMENT_BYTES)
         if digest_of(body) != digest:
             raise RegistryError(f"{self.kubelet.config.server} gives another manifest than {digest}")
         return Manifest(self.found["mediaType"], digest, body)
@@ -62,7 +64,7 @@ async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Refer
     async def ask(kubelet: RestClient) -> ImageOfNode | None:
         try:
             async with asyncio.timeout(PATIENCE):
-                return ImageOfNode(kubelet, path, await kubelet.get(path))
+                return ImageOfNode(kubelet, path, await kubelet.get(path, max_bytes=MAX_DOCUMENT_BYTES))
         except failures() as error:
             logger.debug("%s has no %s: %s", kubelet.config.server, image, error)
             return None

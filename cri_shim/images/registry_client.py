@@ -16,12 +16,13 @@ from urllib.parse import urlsplit
 import httpx
 
 from component_base.proxied_http import ProxiesOfEnvironment
+from component_base.size_limits import STREAMED, TooLarge, limited_client
 from cri_shim.images.image_build import digest_of
+from cri_shim.images.image_documents import MAX_DOCUMENT_BYTES, parse
 from cri_shim.images.image_refs import Reference
 from cri_shim.images.registry_types import MANIFEST_TYPES, Credentials, Manifest, RegistryError
 
 DOCKER_HUB = "registry-1.docker.io"
-MAX_MANIFEST = 8 << 20
 _CHALLENGE = re.compile(r'([A-Za-z]+)="([^"]*)"')
 
 
@@ -36,8 +37,11 @@ class RegistryClient:
         mirror = mirrors.get(reference.domain, "").rstrip("/")
         self._base = mirror or _base_url(reference.domain, insecure)
         self._authorization = f"Bearer {self._credentials.registry_token}" if self._credentials.registry_token else ""
-        self._http = httpx.AsyncClient(
-            timeout=httpx.Timeout(30.0, read=120.0), follow_redirects=True, transport=ProxiesOfEnvironment()
+        self._http = limited_client(
+            MAX_DOCUMENT_BYTES,
+            timeout=httpx.Timeout(30.0, read=120.0),
+            follow_redirects=True,
+            transport=ProxiesOfEnvironment(),
         )
 
     async def close(self) -> None:
@@ -47,35 +51,34 @@ class RegistryClient:
         path = f"/v2/{self._reference.repository}/manifests/{wanted}"
         async with self._get(path, {"Accept": ", ".join(MANIFEST_TYPES)}) as response:
             self._raise_for(response, wanted)
-            body = bytearray()
-            async for chunk in response.aiter_bytes():
-                body += chunk
-                if len(body) > MAX_MANIFEST:
-                    raise RegistryError(f"the manifest of {self._reference} is over {MAX_MANIFEST} bytes")
+            body = response.content
             media_type = response.headers.get("content-type", "").partition(";")[0].strip()
-        digest = digest_of(bytes(body))
+        digest = digest_of(body)
         if wanted.startswith("sha256:") and digest != wanted:
             raise RegistryError(f"the manifest of {self._reference} has digest {digest}, not {wanted}")
-        manifest = Manifest(media_type, digest, bytes(body))
+        manifest = Manifest(media_type, digest, body)
         return Manifest(manifest.document().get("mediaType") or media_type, digest, manifest.body)
 
     @asynccontextmanager
     async def blob(self, digest: str, offset: int = 0) -> AsyncIterator[AsyncIterator[bytes]]:
         """The blob's bytes from `offset` on, also if the registry ignores range requests."""
         headers = {"Range": f"bytes={offset}-"} if offset else {}
-        async with self._get(f"/v2/{self._reference.repository}/blobs/{digest}", headers) as response:
+        async with self._get(f"/v2/{self._reference.repository}/blobs/{digest}", headers, streamed=True) as response:
             self._raise_for(response, digest)
             skip = 0 if response.status_code == 206 else offset
             yield _skipping(response.aiter_raw(1 << 20), skip)
 
     @asynccontextmanager
-    async def _get(self, path: str, headers: Mapping[str, str]) -> AsyncIterator[httpx.Response]:
+    async def _get(
+        self, path: str, headers: Mapping[str, str], streamed: bool = False
+    ) -> AsyncIterator[httpx.Response]:
+        url, extensions = self._base + path, {STREAMED: streamed}
         for attempt in range(2):
             sent = dict(headers)
             if self._authorization:
                 sent["Authorization"] = self._authorization
             try:
-                async with self._http.stream("GET", self._base + path, headers=sent) as response:
+                async with self._http.stream("GET", url, headers=sent, extensions=extensions) as response:
                     challenge = response.headers.get("www-authenticate", "")
                     if response.status_code == 401 and attempt == 0 and challenge:
                         self._authorization = await self._authorize(challenge)
@@ -83,7 +86,7 @@ class RegistryClient:
                             continue
                     yield response
                     return
-            except httpx.HTTPError as error:
+            except (httpx.HTTPError, TooLarge) as error:
                 raise RegistryError(f"registry {self._base} cannot be read: {self._reason(error)}") from error
 
     def _reason(self, error: BaseException) -> str:
@@ -120,7 +123,7 @@ class RegistryClient:
             response = await self._http.get(realm, params=parameters, auth=login)
         if (code := response.status_code) != 200:
             raise RegistryError(f"the token service {realm} answered {code}", denied=code < 500 and code != 429)
-        document = response.json()
+        document = parse(response.content, dict, f"the response of the token service {realm}")
         return f"Bearer {document.get('token') or document.get('access_token') or ''}"
 
     def _raise_for(self, response: httpx.Response, wanted: str) -> None:

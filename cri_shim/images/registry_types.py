@@ -2,9 +2,10 @@
 
 import base64
 import binascii
-import json
 from dataclasses import dataclass
 from typing import Any
+
+from cri_shim.images.image_documents import parse
 
 MANIFEST_TYPES = (
     "application/vnd.oci.image.index.v1+json",
@@ -47,7 +48,7 @@ class Manifest:
     body: bytes
 
     def document(self) -> dict[str, Any]:
-        loaded = json.loads(self.body)
+        loaded = parse(self.body, object, "the manifest")
         if not isinstance(loaded, dict):
             raise RegistryError("the registry's manifest is not a JSON object")
         return loaded

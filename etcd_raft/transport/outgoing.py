@@ -15,7 +15,7 @@ from functools import partial
 from typing import Protocol
 
 from component_base.clock import Clock
-from component_base.http2.channel import Http2Channel, RequestStream
+from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel, RequestStream
 from component_base.rpc import ClientTls, RpcError
 from component_base.tallies import Counter, Durations
 from component_base.tasks import spawn
@@ -350,7 +350,9 @@ class _Peer:
     async def _stream(self, url: str) -> None:
         address = parse_url(url)
         tls = self._transport.tls if address.is_tls else None
-        channel = Http2Channel(address.target, tls, gone_seconds=GONE_SECONDS)
+        channel = Http2Channel(
+            address.target, tls, gone_seconds=GONE_SECONDS, max_message_bytes=DATASTORE_MESSAGE_BYTES
+        )
         now = self._transport.clock.monotonic
         self._sequence = 0
         self._sent_at.clear()

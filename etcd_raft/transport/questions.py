@@ -5,7 +5,7 @@ from typing import Any, Final
 
 from google.protobuf.descriptor import ServiceDescriptor
 
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel
 from component_base.rpc import CallContext, ClientTls, Code, RpcError
 from etcd_raft.ports import Member, ReplicatedLog, unavailable
 from etcd_raft.transport.addresses import parse_url
@@ -21,7 +21,7 @@ async def ask(
 ) -> Any:
     """One call of another member. Raises RpcError."""
     address = parse_url(url)
-    channel = Http2Channel(address.target, tls if address.is_tls else None)
+    channel = Http2Channel(address.target, tls if address.is_tls else None, max_message_bytes=DATASTORE_MESSAGE_BYTES)
     try:
         return await channel.unary(service, rpc, request, timeout=seconds)
     finally:

@@ -12,7 +12,6 @@ from string import Template
 
 from kube_proxy.entry import SOCKET
 from kube_proxy.http.tables import (
-    APR1,
     EACH,
     END,
     PATHS,
@@ -25,7 +24,7 @@ from kube_proxy.http.tables import (
     tables,
     text,
 )
-from kubeclient.agreements.routes import ClientCheck, ProxyListener, RouteBackend, RoutesDocument
+from kubeclient.agreements.routes import APR1, ClientCheck, ProxyListener, RouteBackend, RoutesDocument
 
 CONFIG, CODE = "haproxy.cfg", "routes.lua"
 DEFAULT, NO_ANSWER = "default.pem", "503.http"

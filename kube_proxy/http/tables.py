@@ -28,8 +28,6 @@ MAX_WORD = 8192
 EXPRESSION = r"(*LIMIT_MATCH=5000)(?s)^(?:%s)\z"
 #: HAProxy reports an exceeded limit as a mismatch. A mismatch is therefore only certain if this opposite matches.
 OPPOSITE = r"(*LIMIT_MATCH=5000)(?s)^(?!(?:%s)\z)"
-#: Hashes of Apache's own kind, which crypt(3) does not know.
-APR1 = ":$apr1$"
 #: The end of the name of a section for single attempts. Another section, with a limit for all of them, leads there.
 EACH = ":each"
 #: HAProxy's longest time.
@@ -289,7 +287,7 @@ def lua(value: object) -> str:
         case routes.RouteBackend():
             return lua(backend_name(value))
         case routes.Users():
-            others = dict(line.split(":") for line in value.lines if APR1 in line)
+            others = dict(line.split(":") for line in value.lines if routes.APR1 in line)
             costs = {line.partition(":")[0]: routes.hash_milliseconds(line) for line in value.lines}
             return lua({"list": digest(repr(value)), "apr1": others, "costs": costs, "namespace": value.namespace})
         case Struct():

@@ -33,6 +33,8 @@ SHARES = "skiff.dev/shares"
 ALL_SHARES = 1000
 #: The largest document in JSON: a Secret can hold no more data.
 MAX_BYTES = 1024 * 1024
+#: Hashes of Apache's own kind, which crypt(3) does not know.
+APR1 = ":$apr1$"
 _KEY = "routes"
 
 

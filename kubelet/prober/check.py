@@ -248,7 +248,7 @@ async def check_http(action: HTTPGetAction, target: ProbeTarget, timeout: float)
 async def check_grpc(action: GRPCAction, host: str, timeout: float) -> Outcome:
     """https://github.com/grpc/grpc/blob/master/doc/health-checking.md"""
     address = authority(host, action.port)
-    channel = Http2Channel(address)
+    channel = Http2Channel(address, max_message_bytes=BODY_LIMIT)
     service, request = health.DESCRIPTOR.services_by_name["Health"], health.HealthCheckRequest(service=action.service)
     try:
         answer: health.HealthCheckResponse = await channel.unary(service, "Check", request, timeout=timeout)

@@ -19,6 +19,7 @@ from component_base.clock import Clock
 from component_base.jwt import Unverified, is_signed, parse
 from component_base.late_httpx import httpx
 from component_base.lazy import lazily
+from component_base.size_limits import limited_client
 
 if TYPE_CHECKING:
     import jwt
@@ -183,13 +184,15 @@ class OidcIssuer:
         """Raises TokenRefused."""
         if self._client is None:
             transport = proxied_http.ProxiesOfEnvironment(server_trust.context(self._ca))
-            self._client = httpx.AsyncClient(transport=transport, timeout=_ANSWER_SECONDS, follow_redirects=True)
+            self._client = limited_client(
+                _MOST_BYTES, transport=transport, timeout=_ANSWER_SECONDS, follow_redirects=True
+            )
         headers = {"authorization": f"Bearer {token}"} if token else {}
         try:
             answer = await self._client.get(url, headers=headers)
         except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
             raise TokenRefused(f'Get "{url}": {str(error) or type(error).__name__}') from None
-        if answer.status_code != 200 or len(answer.content) > _MOST_BYTES:
+        if answer.status_code != 200:
             raise TokenRefused(f"{url} answers with {answer.status_code} {answer.reason_phrase}")
         return answer.content
 

@@ -19,6 +19,7 @@ ON_DOCKER = "SKIFF_TEST_DOCKER" in os.environ
 
 #: Tests of what Docker cannot do or does itself, with the reason; docs/docker.md tells users.
 NOT_ON_DOCKER = {
+    "test_an_image_with_a_malformed_config_gets_no_name": "Docker validates its images itself",
     "test_an_image_can_be_a_volume": "Docker cannot mount images",
     "test_archives_are_loaded": "`docker load` does it",
     "test_other_nodes_may_have_what_was_loaded_here_and_nothing_else": "Docker's images stay on their node",

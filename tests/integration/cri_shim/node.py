@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.mounting import unmount
 from component_base.rpc import RpcError
 from cri_shim.containerd_client import Containerd
@@ -166,7 +166,7 @@ class Node:
 
     @asynccontextmanager
     async def _asked(self) -> AsyncIterator[Containerd]:
-        channel = Http2Channel(f"unix://{self.containerd_socket}")
+        channel = Http2Channel(f"unix://{self.containerd_socket}", max_message_bytes=RUNTIME_MESSAGE_BYTES)
         try:
             yield Containerd(channel, NAMESPACE)
         finally:
@@ -175,7 +175,7 @@ class Node:
     async def ready(self) -> None:
         if self._channel is not None:
             await self._channel.close()
-        self._channel = Http2Channel(f"unix://{self.socket}")
+        self._channel = Http2Channel(f"unix://{self.socket}", max_message_bytes=RUNTIME_MESSAGE_BYTES)
         await self.answering()
 
     async def answering(self) -> None:

@@ -91,6 +91,15 @@ async def run_once(node: Node, image: str) -> str:
     return text
 
 
+async def test_an_image_with_a_malformed_config_gets_no_name(shim: Node, registry: Registry) -> None:
+    image = build_image("skiff.local/odd:1", [[FileEntry("/note", b"odd")]], {"User": ["root"]}, "amd64")
+    await registry.push(image, "team/malformed", "1")
+    name = f"{registry.address}/team/malformed:1"
+    with pytest.raises(RpcError, match="User"):
+        await pull(shim, name)
+    assert await image_status(shim, name) is None
+
+
 async def test_an_image_is_pulled_run_and_removed(node: Node, registry: Registry) -> None:
     image = small_image("pulled")
     await registry.push(image, "team/small", "1")

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import DATASTORE_MESSAGE_BYTES, Http2Channel
 from component_base.pki import CertificateAuthority, Usage
 from component_base.rpc import ClientTls, RpcError
 from skiff_pb.etcd import rpc_pb2
@@ -161,7 +161,7 @@ class MemberProcess:
 
     def channel(self) -> Http2Channel:
         tls = self.credentials.client() if self.credentials else None
-        return Http2Channel(f"{self.host}:{self.client_port}", tls)
+        return Http2Channel(f"{self.host}:{self.client_port}", tls, max_message_bytes=DATASTORE_MESSAGE_BYTES)
 
     def etcdctl(
         self, *arguments: str, check: bool = True, endpoints: str = "", stdin: str = "", certificate: bool = True

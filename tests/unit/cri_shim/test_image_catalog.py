@@ -36,3 +36,15 @@ async def test_an_image_is_not_said_to_be_gone_because_containerd_does_not_answe
 @pytest.mark.parametrize("code", [Code.NOT_FOUND, Code.INTERNAL, Code.RESOURCE_EXHAUSTED])
 async def test_a_name_with_missing_or_odd_content_is_no_image(code: Code) -> None:
     assert await catalog(Unreadable(code)).list() == []
+
+
+async def test_an_image_with_a_malformed_config_or_size_is_listed() -> None:
+    class Malformed(Unreadable):
+        async def read_json(self, digest: str) -> dict[str, Any]:
+            manifest = {"config": {"digest": "sha256:2", "size": "7"}, "layers": [{"size": 100}]}
+            return manifest if digest == "sha256:1" else {"rootfs": "none"}
+
+        async def size(self, digest: str) -> int:
+            return 1
+
+    assert [(image.id, image.size) for image in await catalog(Malformed(Code.OK)).list()] == [("sha256:2", 101)]

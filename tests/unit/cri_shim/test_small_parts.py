@@ -122,15 +122,16 @@ def test_what_is_no_id_is_a_name_everywhere(user: str) -> None:
         resolve_user(cri.LinuxContainerSecurityContext(), user, PASSWD, GROUP)
 
 
-async def test_an_odd_image_does_not_hide_the_others() -> None:
+async def test_malformed_images_are_listed_so_that_they_can_be_collected() -> None:
     odd = [ImageInfo("odd", {"config": ["User"]}, "", 0), ImageInfo("huge", {}, "", 2**70)]
+    odd.append(ImageInfo("surrogate", {"config": {"User": "\ud800"}}, "", -1))
 
     async def listed() -> list[ImageInfo]:
         return [*odd, ImageInfo("good", {}, "", 1)]
 
     images = cast(Any, SimpleNamespace(images=SimpleNamespace(list=listed), image_root="", load_command=""))
     answer = await ImageService(images).list_images(cri.ListImagesRequest(), cast(Any, None))
-    assert [image.id for image in answer.images] == ["good"]
+    assert [image.id for image in answer.images] == ["odd", "huge", "surrogate", "good"]
 
 
 def test_an_unknown_user_is_refused() -> None:

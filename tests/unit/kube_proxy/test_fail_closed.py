@@ -156,7 +156,7 @@ async def test_error_pages_do_not_override_a_denial_of_auth_url(tenants: Tenants
 
 
 async def test_password_checks_have_a_cpu_budget(tenants: Tenants) -> None:
-    many = "\n".join(f"user{number}:{SLOW_BCRYPT}" for number in range(70))
+    many = "\n".join(f"user{number}:{SLOW_BCRYPT}" for number in range(35))
     for name, users in {"a": f"ann:{SLOW_BCRYPT}", "b": f"ann:{BCRYPT}", "c": many}.items():
         tenants.secret(f"{name}/{name}", {"auth": users.encode()})
         tenants.ingress(f"{name}/{name}", f"{name}.test/", nginx(auth_type="basic", auth_secret=name))

@@ -1,0 +1,63 @@
+"""Validates the manifest and config of an image before it gets a name on this node. Pure.
+
+The types are those of the OCI image specification (manifest.md, config.md), as far as the runtime reads them.
+"""
+
+from typing import Annotated, Any, TypeVar
+
+import msgspec
+from msgspec import Meta, Struct
+
+T = TypeVar("T")
+#: Of a manifest, config or token response. The OCI distribution specification expects manifests of up to 4 MB.
+MAX_DOCUMENT_BYTES = 4 << 20
+#: A parsed value takes up to thirty times the bytes of its text, and the configs of all images stay in memory.
+MAX_VALUES = 100_000
+#: More than overlayfs can stack.
+MAX_LAYERS = 1000
+MAX_USER_LENGTH = 8192
+MAX_BLOB_BYTES = 1 << 50
+
+
+class LayerDescriptor(Struct):
+    digest: str
+    size: Annotated[int, Meta(ge=0, le=MAX_BLOB_BYTES)]
+
+
+class ConfigDescriptor(Struct):
+    digest: str
+    size: Annotated[int, Meta(ge=0, le=MAX_DOCUMENT_BYTES)]
+
+
+class ImageManifest(Struct):
+    config: ConfigDescriptor
+    layers: Annotated[list[LayerDescriptor], Meta(max_length=MAX_LAYERS)]
+
+
+class ExecutionParameters(Struct):
+    User: Annotated[str, Meta(max_length=MAX_USER_LENGTH)] | None = None
+    Env: list[str] | None = None
+    Entrypoint: list[str] | None = None
+    Cmd: list[str] | None = None
+    Volumes: dict[str, Any] | None = None
+    WorkingDir: str | None = None
+    StopSignal: str | None = None
+
+
+class RootFilesystem(Struct, frozen=True):
+    diff_ids: list[str] | None = None
+
+
+class ImageConfig(Struct):
+    config: ExecutionParameters | None = None
+    rootfs: RootFilesystem = RootFilesystem()
+
+
+def parse(data: bytes, shape: type[T], what: str) -> T:
+    """Decodes untrusted JSON. Raises ValueError that names `what` and the invalid field."""
+    if len(data) > MAX_DOCUMENT_BYTES or sum(map(data.count, (b",", b"[", b"{"))) > MAX_VALUES:
+        raise ValueError(f"{what} has more than {MAX_DOCUMENT_BYTES} bytes or {MAX_VALUES} values")
+    try:
+        return msgspec.json.decode(data, type=shape)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise ValueError(f"{what} is malformed: {error}") from error

@@ -185,6 +185,10 @@ test-lab: setup       ## a lab as a test: LAB=workers loses a worker, LAB=full a
 test-streams: .venv/.ready        ## checksums of 300 MB through exec, attach, cp, port-forward and proxy, with stalled readers and killed components; KUBECTL=binary (root, ten minutes)
 	SKIFF_TEST_STREAMS=1 KUBECTL=$(KUBECTL) $(PYTEST) -v -o faulthandler_timeout=0 tests/e2e/test_streams.py
 
+.PHONY: test-credentials
+test-credentials: .venv/.ready    ## revocation and key rotation on three control-plane nodes and a worker (root, ten minutes)
+	SKIFF_TEST_CREDENTIALS=1 $(PYTEST) -q -s -x -o faulthandler_timeout=0 tests/e2e/test_credentials.py
+
 test-autoscaling: .venv/.ready    ## one pod with work becomes five, and one again (root, two minutes)
 	SKIFF_TEST_AUTOSCALING=1 $(PYTEST) -q -s tests/e2e/test_autoscaling.py
 

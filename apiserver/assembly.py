@@ -14,8 +14,11 @@ from apiserver.admission import options as admission
 from apiserver.admission.chain import Parts
 from apiserver.aggregation.parts import Aggregation
 from apiserver.authn import options as authn
+from apiserver.authn.chain import RequestAuthenticator
 from apiserver.authn.remembered import RememberedIdentities
+from apiserver.authn.revocation import Revocations, UnrevokedTokens
 from apiserver.authz import modes
+from apiserver.authz.credential_guard import CredentialGuard
 from apiserver.authz.rbac import Aggregator
 from apiserver.catalog import Catalog
 from apiserver.dashboard import front as dashboard
@@ -65,7 +68,7 @@ from component_base.rng import Rng, system_rng
 from component_base.rpc import RpcError
 from component_base.tasks import spawn
 from kinds import writing
-from kinds.resources import RESOURCES
+from kinds.resources import RESOURCES, require
 from serving.version import VERSION
 
 if TYPE_CHECKING:
@@ -106,6 +109,7 @@ class Assembly:
         self._issuers = authn.issuers(values, clock)
         authenticator = authn.build(values, objects, clock, self._issuers)
         authorizer = self._authorizer = modes.build(values, objects, clock)
+        revocations = self._follow_revocations(authenticator)
 
         # Admission. The writer gets it last, since admission reads objects through the registry.
         services = ServiceResolver(objects, rng)
@@ -143,9 +147,16 @@ class Assembly:
         remembered = RememberedIdentities(authenticator, clock, names, proxied.extra_prefix)
         elsewhere, gate = self._aggregation.elsewhere, self._flows.gate
         live |= dumps.pages(gate) if gate else {}
-        api = server(core, remembered, authorizer, shell, limits, elsewhere, gate)
+        api = server(core, remembered, authorizer, shell, limits, elsewhere, gate, revocations)
         publish(partial(api.in_flight.families, clock.monotonic))
         self.app = dashboard.Front(api)
+
+    def _follow_revocations(self, authenticator: RequestAuthenticator) -> Revocations:
+        revocations = Revocations()
+        self._registry.feed.cache(require("v1", "configmaps")).listen(revocations.on_config_map)
+        authenticator.tokens = UnrevokedTokens(authenticator.tokens, revocations)
+        self._authorizer.guard = CredentialGuard(revocations, self._registry.objects).denial
+        return revocations
 
     def _core(self, signed: Tokens, authorizer: Authorizer, rng: Rng) -> Core:
         registry, connectors, key = self._registry, self._proxies.connectors, ("services", "proxy")

@@ -6,7 +6,7 @@ This is a plain ASGI application; requests outside the API go on to the shell (h
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any
 
@@ -15,6 +15,7 @@ from msgspec import Struct
 from apimachinery import errors, fields
 from apiserver.authn import remembered
 from apiserver.authn.impersonation import impersonate
+from apiserver.authn.revocation import Revocations
 from apiserver.authz.denial import forbidden
 from apiserver.flowcontrol.gate import Busy, Gate, InFlight
 from apiserver.ports import AccessDecision, Authenticator, AuthorizationFailed, Authorizer, Receive, Scope, Send, User
@@ -59,6 +60,7 @@ class ApiServer:
     limits: RequestLimits
     elsewhere: Elsewhere | None = None
     gate: Gate | None = None
+    revocations: Revocations = field(default_factory=Revocations)
 
     def __post_init__(self) -> None:
         self.in_flight = InFlight(self.limits.reads, self.limits.writes)
@@ -87,6 +89,8 @@ class ApiServer:
                     timer.cancel()
                 elif task is not None:
                     self._deadlines.end(task)
+                else:
+                    self.revocations.streams.pop(asyncio.current_task(), None)
         except asyncio.CancelledError:
             if task not in self._late:
                 raise
@@ -177,6 +181,9 @@ class ApiServer:
         user = await self.authenticator.authenticate(exchange.request_head.credentials)
         if user is None:
             raise errors.unauthorized()
+        self.revocations.check(user)
+        if exchange.target.is_long:
+            self.revocations.streams[asyncio.current_task()] = user
         remembered.recognised(user.name)
         return user
 

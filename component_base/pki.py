@@ -102,7 +102,7 @@ class CertificateAuthority:
         dns: Sequence[str] = (),
         ips: Sequence[str] = (),
         usages: Usage = Usage.CLIENT,
-        days: int = LEAF_DAYS,
+        days: float = LEAF_DAYS,
     ) -> KeyPair:
         key = ec.generate_private_key(ec.SECP256R1())
         purposes = [purpose for usage, purpose in _PURPOSES.items() if usage in usages]
@@ -132,6 +132,24 @@ class CertificateAuthority:
         builder = builder.add_extension(issuer, critical=False)
         if names:
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
+        return builder.sign(self._key, hashes.SHA256()).public_bytes(Encoding.PEM)
+
+    def sign_ca(self, ca: x509.Certificate, days: float) -> bytes:
+        """Returns a PEM certificate for the name and key of a CA, valid until `days` from now.
+
+        For another CA this is a cross-certificate (RFC 5280, 3.2), which does not outlive this CA. For this CA itself
+        it is a renewal.
+        """
+        end = datetime.datetime.fromtimestamp(int(self._clock.now() + days * 86400), datetime.UTC)
+        if ca != self.certificate:
+            end = min(end, self.certificate.not_valid_after_utc)
+        builder = x509.CertificateBuilder().not_valid_before(ca.not_valid_before_utc).not_valid_after(end)
+        builder = builder.subject_name(ca.subject).issuer_name(self.certificate.subject).public_key(ca.public_key())
+        for extension in ca.extensions:
+            if not isinstance(extension.value, x509.AuthorityKeyIdentifier):
+                builder = builder.add_extension(extension.value, extension.critical)
+        issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
+        builder = builder.add_extension(issuer, critical=False).serial_number(x509.random_serial_number())
         return builder.sign(self._key, hashes.SHA256()).public_bytes(Encoding.PEM)
 
 

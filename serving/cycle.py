@@ -69,7 +69,7 @@ class Cycle(ABC):
         try:
             await app(scope, self.receive, self.send)
         except BaseException as error:
-            if not (self.disconnected and isinstance(error, asyncio.CancelledError)):  # the server stops
+            if not isinstance(error, asyncio.CancelledError):  # the server stops, or has terminated this request
                 log.error("an error went through the application", exc_info=error)
             self._break_off()
         else:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from apimachinery.user import ANONYMOUS, User
 from component_base.clock import Clock
 from component_base.remembered import Remembered
+from kubeclient.agreements import revocations
 from kubeclient.failures import failures
 from kubeclient.rest import RestClient
 from serving.client_certificates import CertificateRefused
@@ -94,7 +95,8 @@ class DelegatedAuth:
 
     async def authorize(self, user: User, attributes: ResourceAttributes | PathAttributes) -> tuple[bool, str]:
         """Whether the user has the right, and a reason for people to read. Raises NotAsked."""
-        if "system:masters" in user.groups:
+        # The admin.conf of earlier versions is in system:masters, and only the apiserver knows if it was revoked.
+        if "system:masters" in user.groups and user.name != revocations.ADMIN:
             return True, ""
         kept = self._verdicts.get((user, attributes))
         if kept is not None:

@@ -45,8 +45,12 @@ class ModeAuthorizer:
         self.members = tuple(members)
         self.rbac = rbac
         self.configured: ConfiguredAuthorizers | None = None
+        #: Returns why a request is denied before any authorizer is asked, or "".
+        self.guard: Callable[[Attributes], str] | None = None
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
+        if self.guard is not None and (denial := self.guard(attributes)):
+            return AccessDecision.DENY, denial
         if MASTERS in attributes.user.groups:
             return AccessDecision.ALLOW, ""
         reasons, failures = [], []

@@ -10,7 +10,8 @@ from ipaddress import ip_address
 
 from apimachinery import Obj, timestamps
 from controller_manager.certificates import subjects
-from controller_manager.views import CertificateSigningRequest, Endpoints, Node, Service, is_true
+from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, Service
+from kubeclient.agreements.bootstrap_tokens import node_group
 from kubeclient.informer import Informers
 from kubeclient.rest import RestClient
 from kubeclient.runner import Syncer
@@ -32,7 +33,14 @@ COLLECTION = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 #: Our addition: upstream leaves serving certificates to people, since it does not check the addresses in them.
 SELF_SERVING = "selfnodeserving"
 SERVING_PATIENCE_SECONDS = 60.0
-ALIVE_SECONDS = 10.0
+RECHECK_SECONDS = 10.0
+#: The subresources for a node's first certificates, and for later ones.
+JOINS, RENEWALS = ("nodeclient", "nodeagent"), ("selfnodeclient", "selfnodeagent")
+SETTINGS = "skiff-settings"
+NAME_TAKEN = (
+    "node {name} already exists; choose another name, or run `skiff token create --node-name {name}` on a "
+    "control-plane node for a token that may replace it"
+)
 DECIDED = ("Approved", "Denied")
 
 
@@ -72,6 +80,7 @@ class ApprovalController(Syncer):
         self.followed = self._requests = informers.of(COLLECTION, CertificateSigningRequest)
         self._names = ServingNames(informers)
         self._nodes = informers.of("/api/v1/nodes", Node)
+        self._settings = informers.of("/api/v1/namespaces/kube-system/configmaps", ConfigMap, SETTINGS)
         self._client = client
 
     async def sync(self, key: str, now: float) -> float | None:
@@ -80,7 +89,7 @@ class ApprovalController(Syncer):
             return None
         if (subject := subjects.subject_of(csr.spec.request)) is None:
             return None
-        name = subject.name.removeprefix(subjects.NODE_PREFIX)
+        name = subject.name.removeprefix(subjects.NODE_PREFIX if subject.is_node else subjects.AGENT_PREFIX)
         for subresource, message in questions(csr):
             if subresource == SELF_SERVING and (refusal := await self._serving_refusal(subject, name)):
                 # A new node may send its request a moment before its addresses are known here.
@@ -89,21 +98,33 @@ class ApprovalController(Syncer):
                     return SERVING_PATIENCE_SECONDS / 20
                 log.warning("signing request %s is left to people: %s", key, refusal)
                 return None
-            node = self._nodes.get(name)
-            if subresource == "nodeclient" and node is not None and is_true(node.status.conditions, "Ready"):
-                return ALIVE_SECONDS  # a join token is only for new nodes, and those without their data
-            # Whoever has sent the request may need no approval by a person.
-            what = {"group": "certificates.k8s.io", "version": "*", "resource": "certificatesigningrequests"}
-            attributes = {"verb": "create", **what, "subresource": subresource}
-            user = {"user": csr.spec.username, "uid": csr.spec.uid, "groups": csr.spec.groups, "extra": csr.spec.extra}
-            spec = {**user, "resourceAttributes": attributes}
-            body = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec}
-            answer = await self._client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
-            if (answer.get("status") or {}).get("allowed"):
-                said = {"type": "Approved", "reason": "AutoApproved", "message": message}
-                await add_condition(self._client, csr.metadata, "approval", said, now)
-                return None
+            if not await self._is_allowed(csr, subresource):
+                continue
+            if subresource in RENEWALS and self._nodes.get(name) is None:
+                return RECHECK_SECONDS  # nobody keeps credentials alive without a visible Node
+            condition = {"type": "Approved", "reason": "AutoApproved", "message": message}
+            if subresource in JOINS and self._is_taken(name) and node_group(name) not in csr.spec.groups:
+                if subresource == "nodeclient":
+                    return RECHECK_SECONDS  # the kubelet waits until the Node is deleted, or a person approves
+                condition = {"type": "Denied", "reason": "NodeExists", "message": NAME_TAKEN.format(name=name)}
+            await add_condition(self._client, csr.metadata, "approval", condition, now)
+            return None
         return None
+
+    def _is_taken(self, name: str) -> bool:
+        """Returns whether a node has this name. Control-plane nodes without pods have no Node, only a version."""
+        settings = self._settings.get(f"kube-system/{SETTINGS}")
+        return self._nodes.get(name) is not None or (settings is not None and f"version.{name}" in settings.data)
+
+    async def _is_allowed(self, csr: CertificateSigningRequest, subresource: str) -> bool:
+        """Returns whether the requester may have this kind of certificate without approval by a person."""
+        what = {"group": "certificates.k8s.io", "version": "*", "resource": "certificatesigningrequests"}
+        attributes = {"verb": "create", **what, "subresource": subresource}
+        user = {"user": csr.spec.username, "uid": csr.spec.uid, "groups": csr.spec.groups, "extra": csr.spec.extra}
+        spec = {**user, "resourceAttributes": attributes}
+        body = {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec}
+        review = await self._client.create("/apis/authorization.k8s.io/v1/subjectaccessreviews", body)
+        return bool((review.get("status") or {}).get("allowed"))
 
     async def _serving_refusal(self, subject: subjects.Subject, name: str) -> str:
         """ "" if the node requests only its own names."""

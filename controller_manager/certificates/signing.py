@@ -8,11 +8,14 @@ from collections.abc import Mapping
 from cryptography import x509
 
 from apimachinery import timestamps
-from component_base.pki import CertificateAuthority, PublicKey, place_names
+from apimachinery.user import User
+from component_base.pki import CertificateAuthority, PublicKey, place_names, subject_name
 from controller_manager.certificates import approval
 from controller_manager.certificates.approval import COLLECTION, add_condition
 from controller_manager.certificates.subjects import INVALID, Subject, is_node_client, is_node_serving, subject_of
-from controller_manager.views import CertificateSigningRequest
+from controller_manager.views import CertificateSigningRequest, ConfigMap
+from kubeclient.agreements import revocations
+from kubeclient.agreements.revocations import RevocationList
 from kubeclient.informer import Informers
 from kubeclient.plan import NOTHING, Delete, Plan
 from kubeclient.rest import MERGE, RestClient
@@ -49,6 +52,8 @@ def refusal(csr: CertificateSigningRequest, subject: Subject) -> str:
         return "the request is not for a node's serving certificate"
     if signer == approval.CLIENT_SIGNER and set(usages) - {"key encipherment", "digital signature"} != {"client auth"}:
         return "the usage must be client auth, and nothing beyond it"
+    if any(map(revocations.is_generation, subject.organizations)):
+        return "the signer sets the organization skiff:generation:N; leave it out of the request"
     return ""
 
 
@@ -60,6 +65,8 @@ class SigningController(Syncer):
     ) -> None:
         """`authorities` by signer; requests for other signers are ignored. Certificates live for `longest` seconds."""
         self.followed = self._requests = informers.of(COLLECTION, CertificateSigningRequest)
+        config_maps = f"/api/v1/namespaces/{revocations.NAMESPACE}/configmaps"
+        self._revocations = informers.of(config_maps, ConfigMap, revocations.NAME)
         self._client = client
         self.authorities = authorities
         self._longest = longest
@@ -72,25 +79,31 @@ class SigningController(Syncer):
             return None
         subject = subject_of(csr.spec.request)
         problem = INVALID if subject is None else refusal(csr, subject)
+        found = self._revocations.get(f"{revocations.NAMESPACE}/{revocations.NAME}")
+        revoked = RevocationList.parse(found.data if found is not None else None)
+        extra = {name: tuple(values) for name, values in csr.spec.extra.items()}
+        if revoked.revokes(User(csr.spec.username, tuple(csr.spec.groups), csr.spec.uid, extra)):
+            problem = "the requester's credential was revoked"
         if subject is None or problem:
             said = {"type": "Failed", "reason": "SignerValidationFailure", "message": problem}
             await add_condition(self._client, csr.metadata, "status", said, now)
             return None
-        status = {"certificate": base64.b64encode(self._sign(csr, subject)).decode()}
+        status = {"certificate": base64.b64encode(self._sign(csr, subject, revoked)).decode()}
         body = {"metadata": {"resourceVersion": csr.metadata.resourceVersion}, "status": status}
         await self._client.patch(f"{COLLECTION}/{key}/status", body, MERGE)
         return None
 
-    def _sign(self, csr: CertificateSigningRequest, subject: Subject) -> bytes:
+    def _sign(self, csr: CertificateSigningRequest, subject: Subject, revoked: RevocationList) -> bytes:
         parsed = x509.load_pem_x509_csr(base64.b64decode(csr.spec.request))
         key = parsed.public_key()
         assert isinstance(key, PublicKey), type(key)  # guaranteed, since the request has a subject
         asked = csr.spec.expirationSeconds
         seconds = self._longest if asked is None else min(self._longest, max(MIN_SECONDS, asked))
         others = (one for one in subject.others if isinstance(one, x509.RFC822Name | x509.UniformResourceIdentifier))
+        generation = subject_name("", revoked.groups_for(subject.name))
         return self.authorities[csr.spec.signerName].sign(
             key,
-            x509.Name([one for one in parsed.subject if one.oid.dotted_string in KEPT]),
+            x509.Name([one for one in (*generation, *parsed.subject) if one.oid.dotted_string in KEPT]),
             [*place_names(subject.dns, subject.ips), *others],
             [x509.ObjectIdentifier(PURPOSES[one]) for one in csr.spec.usages if one in PURPOSES],
             [KEY_USAGES.get(one, one.replace(" ", "_")) for one in csr.spec.usages if one not in PURPOSES],

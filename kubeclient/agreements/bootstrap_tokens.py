@@ -50,3 +50,11 @@ def _text(value: str) -> str:
         return base64.b64decode(value, validate=True).decode()
     except ValueError:
         return ""
+
+
+def node_group(node_name: str) -> str:
+    """Returns the group that lets a token obtain certificates for a node that already exists.
+
+    The groups of a bootstrap token cannot contain dots, and node names cannot contain colons.
+    """
+    return f"system:bootstrappers:skiff:node:{node_name.replace('.', ':')}"

@@ -14,7 +14,7 @@ from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout
 from skiff.cluster.host import fallback_address, preflight, storage
 from skiff.cluster.host.preflight import Finding
 from skiff.cluster.membership import versions
-from skiff.cluster.pki import certificates, worker_certificates
+from skiff.cluster.pki import certificates, rotation_record, worker_certificates
 from skiff.cluster.supervisor import launch, status
 
 #: Part of the disk: with less, the kubelet takes no new pods, and removes images.
@@ -59,13 +59,17 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
         other = preflight.primary_ip(version, preflight.INNER_DEVICES)
         advice = f"`skiff up` changes it to {other}" if other else f"{preflight.lacks(version)}; give it one"
         yield Finding("address of this node", is_here and not is_kept, said, advice, fatal=not is_here)
-    if wanted.role == "worker" and worker_certificates.identity_has_ended(layout, clock):
-        yield Finding("identity of this node", False, "its certificate has ended", worker_certificates.ANEW)
-    # What an authority has issued ends with it, and nothing renews an authority.
+    if wanted.role == "worker" and worker_certificates.has_expired(layout, clock):
+        advice = worker_certificates.rejoin_advice(wanted.node_name)
+        yield Finding("identity of this node", False, "its certificate has expired", advice)
+    # Certificates expire with their CA, and nothing rotates a CA automatically.
     last = [one for one in ends if one.name.endswith("ca") and one.days < LEAF_DAYS]
     for first in (last or ends)[:1]:
-        said = f"{first.name} ends in {first.days:.0f} days" if first.days > 0 else f"{first.name} has ended"
+        said = f"{first.name} expires in {first.days:.0f} days" if first.days > 0 else f"{first.name} has expired"
         yield Finding("certificates", not last and first.days > SOON_DAYS, said, _renewal(first.name), first.days <= 0)
+    if rotation := rotation_record.local_state(layout).unfinished:
+        advice = f"run `skiff certs rotate-{rotation}` on a control-plane node to complete it"
+        yield Finding("key rotation", False, "unfinished: the old keys are still in use", advice, fatal=False)
     seen = set()
     for folder in (layout.state, layout.logs):  # may be on one disk
         if folder.exists() and folder.stat().st_dev not in seen:
@@ -100,4 +104,8 @@ def _renewal(name: str) -> str:
             f"run `skiff certs store` with {folder}, give the store's members theirs, and run `skiff up "
             "--etcd-certificates FOLDER` on each master"
         )
-    return "restore a backup into a new cluster" if is_authority else "`skiff up` renews it"
+    return (
+        "run `skiff certs rotate-ca`; after the expiry, on each control-plane node"
+        if is_authority
+        else "`skiff up` renews it"
+    )

@@ -1,4 +1,4 @@
-"""`skiff certs`: shows and renews the cluster's certificates."""
+"""`skiff certs`: shows and renews certificates, and rotates CAs and the encryption key."""
 
 import asyncio
 import ipaddress
@@ -9,16 +9,24 @@ import click
 
 from component_base.clock import SystemClock
 from component_base.pki import write_private
+from kubeclient.failures import failures
+from skiff.cluster import workflow
 from skiff.cluster.config import settings, user_kubeconfig
-from skiff.cluster.config.settings import Layout
-from skiff.cluster.pki import certificates, external_etcd, worker_certificates
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.phases import rotation_node, startup
+from skiff.cluster.phases.rotation import Coordinator
+from skiff.cluster.pki import ca_rotation, certificates, encryption, external_etcd, worker_certificates
 from skiff.cluster.pki.certificates import RENEW_DAYS
+from skiff.cluster.pki.rotation_record import Rotation
 from skiff.cluster.supervisor import launch
-from skiff.commands.conventions import STATE_DIR, stop
+from skiff.commands.conventions import STATE_DIR, Progress, stop
+from skiff.commands.token import control_plane, seconds_of
 from skiff.ctl.printing.columns import show
 
+TIMEOUT = click.option("--timeout", default="5m", show_default=True, help="How long to wait for a node in each step.")
 
-@click.group(short_help="certificates: show, renew")
+
+@click.group(short_help="certificates and keys: show, renew, rotate")
 def certs() -> None:
     """The certificates of the cluster on this host."""
 
@@ -31,7 +39,7 @@ def certs_show(state_dir: Path) -> None:
     rows = [(e.name, e.subject, f"{e.days:.0f}d") for e in certificates.expiries(layout, SystemClock())]
     if not rows:
         stop(f"there are no certificates in {layout.pki}; `skiff up` makes them")
-    show([("CERTIFICATE", "SUBJECT", "ENDS IN"), *rows])
+    show([("CERTIFICATE", "SUBJECT", "EXPIRES IN"), *rows])
 
 
 @certs.command("store")
@@ -57,9 +65,13 @@ def certs_store(folder: Path, addresses: tuple[str, ...]) -> None:
 
 @certs.command("renew")
 @STATE_DIR
-@click.option("--due", is_flag=True, help="Only those that are near their end; a running cluster does this each day.")
+@click.option("--due", is_flag=True, help="Only those that expire soon; a running cluster does this each day.")
 def certs_renew(state_dir: Path, due: bool) -> None:
-    """Renew all certificates, with the same authorities, and have the services use them."""
+    """Renew this node's certificates with the same CAs, and make the components use them.
+
+    The old certificates stay valid until they expire. To lock somebody out, use `skiff kubeconfig revoke`, `skiff node
+    remove` or `skiff certs rotate-ca`.
+    """
     layout = Layout.of(state_dir)
     wanted = settings.of(layout)
     # After an interruption no file may be due, while services still use the certificates that they have read.
@@ -77,3 +89,95 @@ def certs_renew(state_dir: Path, due: bool) -> None:
     # Also if nothing was due, since the last attempt may have failed.
     if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
         stop("; ".join(failed))
+
+
+@certs.command("rotate-ca")
+@STATE_DIR
+@TIMEOUT
+@click.option("--grace-period", default="90s", show_default=True, help="Time for pods to read their new tokens.")
+@click.option("--skip-node", multiple=True, metavar="NAME", help="Leave out a worker that is down; it must join again.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+def certs_rotate_ca(state_dir: Path, timeout: str, grace_period: str, skip_node: tuple[str, ...], yes: bool) -> None:
+    """Replace the CAs and the ServiceAccount key on all nodes. Pods keep running.
+
+    Run it on one control-plane node, and again after an interruption. If a CA has already expired, run it on all
+    control-plane nodes at the same time.
+    """
+    layout, wanted = control_plane(state_dir)
+    step_seconds, grace_seconds = _step_timeout(timeout), seconds_of("--grace-period", grace_period)
+    if not yes:
+        click.confirm(
+            "All kubeconfigs and tokens that are used outside the cluster stop working. Continue?", abort=True
+        )
+    clock = SystemClock()
+    say = Progress(clock).say
+    _start_with_expired_cas(wanted, layout, say)
+    rotation = _rotate(Coordinator("ca", wanted, layout, clock, say, step_seconds, grace_seconds, skip_node))
+    click.echo("\nThe CAs and the ServiceAccount key are replaced, and the old ones are no longer accepted.")
+    click.echo("Hand out new kubeconfigs with `skiff kubeconfig`, and make a new backup.")
+    if wanted.etcd_servers:
+        click.echo("The CA of the external etcd is unchanged.")
+    for name in rotation.skipped:
+        click.echo(f"{name} must join again: run there what `skiff token create --node-name {name}` prints here.")
+
+
+@certs.command("rotate-encryption-key")
+@STATE_DIR
+@TIMEOUT
+def certs_rotate_encryption_key(state_dir: Path, timeout: str) -> None:
+    """Encrypt all Secrets at rest with a new random key. Earlier keys are kept to read older backups.
+
+    Run it on one control-plane node, and again after an interruption.
+    """
+    layout, wanted = control_plane(state_dir)
+    encryption.check_rotatable(wanted, layout)
+    clock = SystemClock()
+    _rotate(Coordinator("encryption-key", wanted, layout, clock, Progress(clock).say, _step_timeout(timeout)))
+    click.echo("\nAll Secrets are encrypted with the new key. Make a new backup: earlier ones do not contain it.")
+
+
+@certs.command("sync", hidden=True)
+@STATE_DIR
+def certs_sync(state_dir: Path) -> None:
+    """Apply revocations and this node's step of a key rotation. The supervisor runs it."""
+    layout = Layout.of(state_dir)
+    wanted = settings.of(layout)
+    with workflow.try_lock(layout.run / "certs-sync.lock") as acquired:
+        if not acquired:
+            stop("another `skiff certs sync` is running")
+        try:
+            asyncio.run(rotation_node.sync(wanted, layout, SystemClock()))
+        except failures() as error:
+            stop(f"credentials could not be synchronized: {error}")
+    if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
+        click.echo("; ".join(failed), err=True)
+
+
+def _step_timeout(text: str) -> float:
+    return seconds_of("--timeout", text) or float("inf")
+
+
+def _rotate(coordinator: Coordinator) -> Rotation:
+    if not launch.supervisor_pid(coordinator.layout):
+        stop("this node is not running; `skiff up` starts it")
+    try:
+        return asyncio.run(coordinator.run())
+    except KeyboardInterrupt:
+        stop(f"interrupted; run `skiff certs rotate-{coordinator.kind}` again to complete the rotation", 130)
+
+
+def _start_with_expired_cas(wanted: ClusterSettings, layout: Layout, say: workflow.Say) -> None:
+    """Makes expired CAs valid for a while, and starts the node with them. Does nothing if none has expired."""
+    clock, marker = SystemClock(), layout.pki / ca_rotation.RESTART_NEEDED
+    if expired := ca_rotation.extend_expired(layout, clock):
+        say(f"expired CAs are valid again for {ca_rotation.EXTENSION_DAYS} days: {', '.join(expired)}")
+    if not marker.exists():
+        return
+    say("starting this node; if there are other control-plane nodes, run this command there now")
+    with workflow.lock(layout, say):
+        asyncio.run(launch.stop_supervisor(layout))  # the components have loaded the expired CAs; pods keep running
+        try:
+            startup.start_node(wanted, layout, say, wait=False)
+        except SettingsError as error:
+            stop(f"{error}\nRun `skiff certs rotate-ca` on all control-plane nodes at the same time")
+    marker.unlink(missing_ok=True)

@@ -1,25 +1,127 @@
-"""`skiff kubeconfig`: prints an administrator's kubeconfig, for another machine or the host of a container."""
+"""`skiff kubeconfig`: prints, lists and revokes kubeconfigs."""
 
+import os
 from pathlib import Path
 
 import click
 import yaml
+from click.core import ParameterSource
 
+from apimachinery import timestamps
+from component_base.clock import SystemClock
+from component_base.pki import CA_DAYS
+from kubeclient.agreements.revocations import ADMIN, SUPER_ADMIN
+from kubeclient.rest import RestClient
 from skiff.cluster.config import user_kubeconfig
-from skiff.commands.conventions import ENTRANCE, STATE_DIR
-from skiff.commands.token import control_plane
+from skiff.cluster.config.settings import SettingsError
+from skiff.cluster.pki import certificates, revocation, user_credentials
+from skiff.cluster.supervisor import launch
+from skiff.commands.conventions import ENTRANCE, STATE_DIR, stop
+from skiff.commands.token import ask, control_plane, seconds_of
+from skiff.ctl.printing.columns import show
 
 
-@click.command(short_help="print an administrator's kubeconfig")
+@click.group(short_help="print, list and revoke kubeconfigs", invoke_without_command=True)
 @STATE_DIR
 @ENTRANCE
-def kubeconfig(state_dir: Path, server: str) -> None:
-    """Print a kubeconfig that may do everything. Run it on the control plane.
+@click.option("--user", metavar="NAME", help="Issue a new kubeconfig for this user; requires --role.")
+@click.option("--role", metavar="NAME", help="A ClusterRole such as view, edit or admin, or a Role in --namespace.")
+@click.option("--namespace", "-n", metavar="NAME", help="Limit the role to this namespace. Default: the whole cluster.")
+@click.option("--ttl", metavar="DURATION", help="How long the new kubeconfig is valid. Default: 8760h, one year.")
+@click.pass_context
+def kubeconfig(
+    context: click.Context,
+    state_dir: Path,
+    server: str,
+    user: str | None,
+    role: str | None,
+    namespace: str | None,
+    ttl: str | None,
+) -> None:
+    """Print a kubeconfig. Run it on a control-plane node.
 
-    On this host you do not need it: `skiff up` has added the context `skiff` to your own kubeconfig.
+    With --user and --role, it issues a new one that can be revoked separately. Without them, it prints the
+    administrator's, which `skiff up` has already added to your own kubeconfig as the context `skiff`.
     """
-    layout, wanted = control_plane(state_dir)
-    content = user_kubeconfig.read(layout.admin_kubeconfig) or {}
-    for one in content["clusters"]:
-        one["cluster"]["server"] = server or wanted.server
+    if context.invoked_subcommand is not None:
+        if any(context.get_parameter_source(name) is ParameterSource.COMMANDLINE for name in context.params):
+            raise click.UsageError(f"put the flags after `{context.invoked_subcommand}`")
+        return
+    if (user, role, namespace, ttl) != (None, None, None, None) and not (user and role):
+        raise click.UsageError("a new kubeconfig requires both --user and --role")
+    if namespace == "":  # an unset shell variable must not grant the whole cluster
+        raise click.UsageError("--namespace is empty; leave it out to grant the role in the whole cluster")
+    layout, settings = control_plane(state_dir)
+    if user and role:
+        seconds = seconds_of("--ttl", "8760h" if ttl is None else ttl)
+        if not 0 < seconds <= CA_DAYS * 86400:
+            stop(f"--ttl: must be more than 0 and at most {CA_DAYS * 24}h")
+        issued, pair = ask(
+            layout,
+            lambda client: user_credentials.issue(client, layout, user, role, namespace or "", seconds, SystemClock()),
+        )
+        ca_bundle = (layout.pki / "ca.crt").read_bytes()
+        content = yaml.safe_load(certificates.kubeconfig(settings.server, ca_bundle, pair, name=f"{user}@skiff"))
+        if namespace:
+            content["contexts"][0]["context"]["namespace"] = namespace
+        expires = timestamps.format(issued.expires)
+        click.echo(f"Valid until {expires}. To revoke it: skiff kubeconfig revoke {issued.id}", err=True)
+    elif (content := user_kubeconfig.read(layout.admin_kubeconfig)) is None:
+        stop(f"{layout.admin_kubeconfig} is missing; `skiff up` creates it")
+    for cluster in content["clusters"]:
+        cluster["cluster"]["server"] = server or settings.server
     click.echo(yaml.safe_dump(content, sort_keys=False), nl=False)
+
+
+@kubeconfig.command("list")
+@STATE_DIR
+def kubeconfig_list(state_dir: Path) -> None:
+    """List the kubeconfigs that were issued with --user."""
+    layout, _ = control_plane(state_dir)
+    revoked = ask(layout, lambda client: revocation.synchronize(client, layout))
+    ca_bundle, now = (layout.pki / "ca.crt").read_bytes(), SystemClock().now()
+    rows = [("ID", "USER", "ROLE", "NAMESPACE", "EXPIRES", "STATUS")]
+    for one in ask(layout, user_credentials.records):
+        status = one.status(revoked, ca_bundle, now)
+        rows.append((one.id, one.user, one.role, one.namespace or "<all>", timestamps.format(one.expires), status))
+    show(rows)
+
+
+@kubeconfig.command("revoke")
+@STATE_DIR
+@click.argument("identifier", metavar="[ID]", required=False)
+@click.option("--user", metavar="NAME", help=f"Revoke all certificates of this user; the administrator is {ADMIN}.")
+@click.option("--force", is_flag=True, help="Accept a --user whose certificates were not issued by this command.")
+def kubeconfig_revoke(state_dir: Path, identifier: str | None, user: str | None, force: bool) -> None:
+    """Revoke one kubeconfig by its ID, or all of a user. Open watches and sessions are terminated.
+
+    `--user kubernetes-admin` revokes every copy of the administrator's kubeconfig, and gives you a new one.
+    """
+    if bool(identifier) == bool(user):
+        raise click.UsageError("give either an ID from `skiff kubeconfig list`, or --user")
+    if user == SUPER_ADMIN:
+        stop(f"{SUPER_ADMIN} cannot be revoked; `skiff certs rotate-ca` replaces it")
+    if user and user != ADMIN:
+        user_credentials.check_user(user)
+    layout, settings = control_plane(state_dir)
+    clock = SystemClock()
+
+    async def revoke(client: RestClient) -> None:
+        matching = [one for one in await user_credentials.records(client) if one.id == identifier or one.user == user]
+        if user and (matching or force or user == ADMIN):
+            await revocation.revoke_users(client, layout, [user], clock)
+        elif matching:
+            await revocation.revoke_certificate(client, layout, matching[0].user, matching[0].fingerprint, clock)
+        else:
+            hint = ", and --force revokes certificates that were issued in another way" if user else ""
+            raise SettingsError(f"no kubeconfig matches {user or identifier}; `skiff kubeconfig list` shows them{hint}")
+        for one in matching:
+            await user_credentials.unbind(client, one)
+
+    ask(layout, revoke)
+    click.echo(f"all certificates of {user} are revoked" if user else f"kubeconfig {identifier} is revoked")
+    if user == ADMIN:
+        launch.restart_readers(layout, certificates.ensure(settings, layout, clock))
+        if failed := user_kubeconfig.renew(os.environ, user_kubeconfig.read(layout.admin_kubeconfig)):
+            stop("; ".join(failed))
+        click.echo(f"{layout.admin_kubeconfig} has a new certificate; `skiff kubeconfig` prints it for other machines")

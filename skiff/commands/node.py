@@ -1,21 +1,33 @@
 """`skiff node`: hosts of the cluster, seen from a master."""
 
 import asyncio
+import re
 from pathlib import Path
 
 import click
 
-from apimachinery.errors import StatusError
+from apimachinery.conditions import is_true
+from apimachinery.errors import tolerate
 from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
-from skiff.cluster.config.settings import PURGE
+from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
+from skiff.cluster.config.settings import PURGE, SettingsError
 from skiff.cluster.membership import etcd_members, quorum, versions
-from skiff.cluster.membership.token_discovery import is_ready
+from skiff.cluster.pki import config_maps, revocation
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.down import YES
 from skiff.commands.token import ask, control_plane
+
+STILL_RUNNING = f"{PURGE} makes it leave from there, and --force locks it out from here"
+WORKER_HOLDS = """
+If {name} is in the wrong hands, replace the Secrets of its pods and the TLS keys of Ingresses and Gateways, and delete
+the join tokens that `skiff token list` shows."""
+CONTROL_PLANE_HOLDS = """
+{name} still holds the CA keys, administrators' kubeconfigs, the ServiceAccount key, the encryption key and its copy of
+the datastore: whoever has its disk controls this cluster. If it is in the wrong hands, run `skiff certs rotate-ca`,
+then `skiff certs rotate-encryption-key`, and replace the contents of all Secrets."""
 
 
 @click.group(short_help="hosts of the cluster: when some are lost")
@@ -44,41 +56,46 @@ def node_alone(state_dir: Path, yes: bool) -> None:
 @node.command("remove")
 @STATE_DIR
 @click.argument("name")
-def node_remove(state_dir: Path, name: str) -> None:
-    """Forget the host NAME, which is lost for good: its node, and on a master its member of the store.
+@click.option("--force", is_flag=True, help="Also if the node is running, or its Node was deleted earlier.")
+def node_remove(state_dir: Path, name: str, force: bool) -> None:
+    """Remove the node NAME and lock it out: revoke its credentials, delete its Node and its etcd member.
 
-    A host that still runs leaves by `skiff delete` there. If a master was lost while it joined, NAME is its address.
+    It can only come back with a join token. If a control-plane node was lost while it joined, NAME is its address.
     """
     layout, wanted = control_plane(state_dir)
     if name == wanted.node_name:
         stop(f"this is the host itself; {PURGE} makes it leave")
-    found = False
+    if not re.fullmatch(r"[a-z0-9:][a-z0-9.:-]*", name):
+        stop(f"{name!r} is not a node name; `kubectl get nodes` shows them")
+    was_member = False
     if not wanted.etcd_servers:
         try:
-            found = asyncio.run(etcd_members.forget(wanted, layout, name))
+            was_member = asyncio.run(etcd_members.forget(wanted, layout, name, force))
         except RpcError as error:
             stop(f"the store does not remove the member {name}: {error.message}")
         except etcd_members.StillThereError:
-            stop(f"{name} is a master that answers; {PURGE} makes it leave from there")
-        if found:
+            stop(f"{name} is a master that answers; {STILL_RUNNING}")
+        if was_member:
             click.echo(f"the store goes on without its member {name}")
 
-    async def forget(client: RestClient) -> str:
+    async def remove(client: RestClient) -> None:
         path = f"/api/v1/nodes/{name}"
-        was_master = found
-        try:
-            if await is_ready(client, name):
-                return f"is Ready; {PURGE} makes it leave from there"
-            if await versions.forget(client, name):
-                was_master = True
-                click.echo(f"{name} is a master no more")
+        found = await client.find(path)
+        was_control_plane = was_member or versions.PREFIX + name in await config_maps.read(client, CLUSTER_SETTINGS)
+        if not (found or was_control_plane or force):
+            raise SettingsError(
+                f"{name} is no host of this cluster; `kubectl get nodes` shows them, and --force locks out a node that "
+                "was deleted earlier"
+            )
+        if found and is_true(found, "Ready") and not (was_member or force):
+            raise SettingsError(f"{name} is Ready; {STILL_RUNNING}")
+        # First, so that the node cannot register again, and a repeated command still finds it.
+        await revocation.revoke_node(client, layout, name, SystemClock())
+        click.echo(f"the node credentials of {name} are revoked")
+        await versions.forget(client, name)
+        with tolerate(404):
             await client.delete(path)
-        except StatusError as error:
-            if error.code != 404:
-                raise
-            return "" if was_master else "is no host of this cluster; `kubectl get nodes` shows them"
-        click.echo(f"node {name} is deleted; its pods go to other nodes")
-        return ""
+            click.echo(f"node {name} is deleted; its pods go to other nodes")
+        click.echo((CONTROL_PLANE_HOLDS if was_control_plane else WORKER_HOLDS).format(name=name))
 
-    if said := ask(layout, forget):
-        stop(f"{name} {said}")
+    ask(layout, remove)

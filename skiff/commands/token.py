@@ -11,18 +11,20 @@ import httpx
 
 from apimachinery import Obj, timestamps
 from apimachinery.errors import StatusError
+from apimachinery.names import dns1123_subdomain
 from component_base.clock import SystemClock
 from component_base.flags import parse_strings
 from component_base.pki import spki_hash
 from component_base.rng import system_rng
 from kinds.parts import ages
-from kubeclient.agreements.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken
+from kubeclient.agreements.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken, node_group
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons import manifests
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.membership import etcd_members
+from skiff.cluster.phases.rotation import unfinished
 from skiff.cluster.pki import bootstrap_tokens, shared_keys
 from skiff.cluster.pki.bootstrap_tokens import SECRETS
 from skiff.commands.conventions import STATE_DIR, stop
@@ -43,8 +45,9 @@ def token() -> None:
 @click.option("--groups", default=manifests.BOOTSTRAPPERS, show_default=True, help="Groups of its holder.")
 @click.option("--description", default="", help="A note for people.")
 @click.option("--control-plane", "for_master", is_flag=True, help="For a further master: it may fetch the shared keys.")
+@click.option("--node-name", default="", help="Let the token obtain new certificates for this existing worker.")
 def token_create(
-    state_dir: Path, ttl: str | None, usages: str, groups: str, description: str, for_master: bool
+    state_dir: Path, ttl: str | None, usages: str, groups: str, description: str, for_master: bool, node_name: str
 ) -> None:
     """Create a token and print the command to run on a new node."""
     layout, wanted = control_plane(state_dir)
@@ -55,6 +58,13 @@ def token_create(
         stop(f"--usages: {unknown.pop()!r} is none of {', '.join(bootstrap_tokens.USAGES)}")
     if bad := [name for name in given_groups if not name.startswith("system:bootstrappers:")]:
         stop(f"--groups: {bad[0]!r} does not begin with system:bootstrappers:")
+    if node_name:
+        if wrong := dns1123_subdomain(node_name):
+            stop(f"--node-name: {node_name!r}: {wrong[0]}")
+        given_groups = (*given_groups, node_group(node_name))
+    rotation = ask(layout, lambda client: unfinished(client, layout))
+    if rotation is not None and (for_master or rotation.kind == "ca"):
+        stop(f"a node cannot join during a key rotation; `skiff certs rotate-{rotation.kind}` completes it")
     drawn = bootstrap_tokens.draw(system_rng())
     identifier, _, secret = drawn.partition(".")
     expires = SystemClock().now() + seconds if seconds else None
@@ -73,8 +83,9 @@ def token_create(
         for collection, body in shared_keys.objects(sealed, identifier, stored["metadata"]["uid"]):
             ask(layout, partial(RestClient.create, path=collection, body=body))
         master = f" --control-plane --certificate-key {key}"
+    named = f" --node-name {node_name}" if node_name else ""
     ca_hash = spki_hash((layout.pki / "ca.crt").read_bytes())
-    click.echo(f"skiff join --server {wanted.server} --token {drawn} --ca-hash {ca_hash}{master}")
+    click.echo(f"skiff join --server {wanted.server} --token {drawn} --ca-hash {ca_hash}{named}{master}")
 
 
 @token.command("list")
@@ -131,7 +142,7 @@ def ask(layout: Layout, question: Callable[[RestClient], Awaitable[T]]) -> T:
     """Queries the apiserver as admin; if it refuses, the command ends with its message."""
 
     async def run() -> T:
-        async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+        async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             return await question(client)
 
     try:

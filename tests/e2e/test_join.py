@@ -365,8 +365,9 @@ def test_pods_of_a_lost_worker_come_back_elsewhere_and_it_rejoins_even_after_a_y
     assert answers(newest, namespace, client, f"http://web.{namespace}", 20) <= names
     end_identity(worker)
     refused = worker.join(check=False)
-    assert "the certificate of this node has ended while it was off; run `skiff token create`" in refused.stderr
-    worker.join(*worker.invitation())
+    assert "the certificate of this node has expired; run `skiff token create --node-name " in refused.stderr
+    assert f"node {worker.name} already exists" in worker.join(*worker.invitation(), check=False).stderr
+    worker.join(*worker.cluster.skiff("token", "create", f"--node-name={worker.name}").stdout.split()[2:])
     assert node_is_ready(newest, worker.name)
 
     def cleared() -> bool:

@@ -13,6 +13,28 @@ dns:
     - {name: metrics, port: 9153, protocol: TCP, targetPort: $dns_metrics}
 # Roles besides upstream's, with their bindings.
 nodes:
+# The group of admin.conf, as with kubeadm.
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: ClusterRoleBinding
+  metadata: {name: 'kubeadm:cluster-admins'}
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: cluster-admin}
+  subjects:
+  - {kind: Group, name: 'kubeadm:cluster-admins', apiGroup: rbac.authorization.k8s.io}
+# Workers follow `skiff certs rotate-ca`.
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: Role
+  metadata: {name: 'skiff:key-rotation', namespace: kube-system}
+  rules:
+  - apiGroups: ['']
+    resources: [configmaps]
+    verbs: [get, watch]
+    resourceNames: [skiff-key-rotation]
+- apiVersion: rbac.authorization.k8s.io/v1
+  kind: RoleBinding
+  metadata: {name: 'skiff:key-rotation', namespace: kube-system}
+  roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: 'skiff:key-rotation'}
+  subjects:
+  - {kind: Group, name: 'system:nodes', apiGroup: rbac.authorization.k8s.io}
 - apiVersion: rbac.authorization.k8s.io/v1
   kind: ClusterRole
   metadata: {name: 'skiff:cluster-dns'}

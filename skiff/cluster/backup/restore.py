@@ -179,7 +179,7 @@ def _is_same_cluster(backup: Unpacked, layout: Layout) -> bool:
 
 def _has_intact_keys(layout: Layout) -> bool:
     try:
-        for name in certificates.AUTHORITIES:
+        for name in certificates.CAS:
             CertificateAuthority.load(layout.pki / f"{name}.crt", layout.pki / f"{name}.key", SystemClock())
         return all((layout.pki / name).stat().st_size for name in ("sa.key", "sa.pub"))
     except (ValueError, OSError):

@@ -117,6 +117,16 @@ class Layout:
         name = hashlib.sha256(os.fsencode(os.path.realpath(self.state))).hexdigest()[:16]
         return Path(os.environ.get("SKIFF_HOST_RECORD_DIR") or directory, name + suffix)
 
+    @property
+    def super_admin_kubeconfig(self) -> Path:
+        """The kubeconfig in system:masters, for skiff's own commands. Until an upgrade, that is admin.conf."""
+        path = self.kubeconfigs / "super-admin.conf"
+        return path if os.path.exists(path) else self.admin_kubeconfig
+
+    def own_kubeconfig(self, role: "Role") -> Path:
+        """Returns the kubeconfig with which skiff calls the API on a node of this role."""
+        return self.kubeconfigs / "kubelet.conf" if role == "worker" else self.super_admin_kubeconfig
+
     def log_of(self, service: str) -> Path:
         return self.logs / f"{service}.log"
 

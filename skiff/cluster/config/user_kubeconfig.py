@@ -3,7 +3,9 @@
 Like minikube: `up` adds the cluster, user and context `skiff` and makes it current; `down --purge` removes them.
 """
 
+import base64
 import contextlib
+import copy
 import os
 import pwd
 from collections.abc import Iterator, Mapping
@@ -51,22 +53,47 @@ def with_context(environment: Mapping[str, str], admin: dict[str, Any] | None) -
 
 
 def renew(environment: Mapping[str, str], admin: dict[str, Any] | None) -> list[str]:
-    """Gives the user's contexts the certificate of `admin`. Returns a sentence for each file that cannot be written."""
+    """Copies the certificate and CA bundle of `admin` to the user's contexts.
+
+    Returns a sentence for each file that cannot be written.
+    """
+    if admin is None:
+        return []
     failed = []
     for path, theirs in with_context(environment, admin):
+        renewed = copy.deepcopy(theirs)
+        if admin["users"][0] not in (theirs.get("users") or []):
+            renewed["users"] = add_context(theirs, admin, CONTEXT)["users"]
+        for item in renewed["clusters"]:
+            if item.get("name") == CONTEXT:
+                item["cluster"][AUTHORITY] = admin["clusters"][0]["cluster"][AUTHORITY]
         try:
-            if admin and admin["users"][0] not in (theirs.get("users") or []):
-                write(path, {**theirs, "users": add_context(theirs, admin, CONTEXT)["users"]})
+            if renewed != theirs:
+                write(path, renewed)
         except OSError as error:
             failed.append(f"{path} keeps its old certificate: {error.strerror}")
     return failed
 
 
 def leads_to(existing: Mapping[str, Any], name: str, admin: Mapping[str, Any] | None) -> bool:
-    """Whether the cluster called `name` is the one in the kubeconfig `admin`, since a host may have several."""
-    ours = [item["cluster"].get(AUTHORITY) for item in (admin or {}).get("clusters") or []]
-    named = [item for item in existing.get("clusters") or [] if item.get("name") == name]
-    return any(item.get("cluster", {}).get(AUTHORITY) in ours for item in named)
+    """Returns whether the cluster called `name` is the one in the kubeconfig `admin`, since a host may have several.
+
+    One common CA key is enough: the bundles differ during a rotation.
+    """
+    ours = {key for item in (admin or {}).get("clusters") or [] for key in _ca_keys(item)}
+    return any(ours & _ca_keys(item) for item in existing.get("clusters") or [] if item.get("name") == name)
+
+
+def _ca_keys(cluster: Mapping[str, Any]) -> set[bytes]:
+    """Returns the public keys in the CA bundle of an entry of `clusters`; the bundle's text if it is not PEM."""
+    from cryptography import x509  # slow to import, and most commands only read
+
+    encoded = str(cluster.get("cluster", {}).get(AUTHORITY))
+    try:
+        bundle = x509.load_pem_x509_certificates(base64.b64decode(encoded))
+    except ValueError:
+        return {encoded.encode()}
+    return {x509.SubjectKeyIdentifier.from_public_key(one.public_key()).digest for one in bundle}
 
 
 def remove_context(existing: dict[str, Any], name: str) -> dict[str, Any]:

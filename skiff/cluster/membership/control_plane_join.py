@@ -70,7 +70,7 @@ async def leave(wanted: ClusterSettings, layout: Layout) -> str:
 async def forget_node(wanted: ClusterSettings, layout: Layout) -> None:
     """Delete this host's Node object and version, by another master: our own apiserver has ended."""
     try:
-        async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+        async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             await versions.forget(client, wanted.node_name)
             await client.delete(f"/api/v1/nodes/{wanted.node_name}")
     except (StatusError, httpx.TransportError, OSError, KubeConfigError):

@@ -220,14 +220,14 @@ async def is_silent(layout: Layout, client_urls: tuple[str, ...], seconds: float
         return True
 
 
-async def forget(settings: ClusterSettings, layout: Layout, name: str) -> bool:
+async def forget(settings: ClusterSettings, layout: Layout, name: str, force: bool = False) -> bool:
     """Remove the member called `name`; False where there is none. Raises RpcError and StillThereError."""
     async with client(layout, known_urls(settings, layout)) as store:
         # One that has never started has no name, so its address stands for it.
         known = {one.name or urlsplit(one.peer_urls[0]).hostname: one for one in await store.members()}
         if (lost := known.get(name)) is None:
             return False
-        if not await is_silent(layout, lost.client_urls, CALL_SECONDS):
+        if not force and not await is_silent(layout, lost.client_urls, CALL_SECONDS):
             raise StillThereError
         await store.remove_member(lost.id)
         return True

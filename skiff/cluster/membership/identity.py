@@ -40,7 +40,7 @@ async def record(node: ClusterSettings, layout: Layout) -> None:
             await _record_on_worker(layout)
         return
     try:
-        async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+        async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             cluster_id = (await client.get("/api/v1/namespaces/kube-system"))["metadata"]["uid"]
             if known not in ("", cluster_id):
                 raise SettingsError(

@@ -38,7 +38,10 @@ async def find(settings: ClusterSettings, layout: Layout) -> list[Leader]:
 async def _of_lease(layout: Layout, service: str) -> Leader:
     path = f"/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/{LEASES[service]}"
     try:
-        async with asyncio.timeout(SECONDS), RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+        async with (
+            asyncio.timeout(SECONDS),
+            RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client,
+        ):
             lease = await client.get(path)
         return Leader(service, lease["spec"].get("holderIdentity") or "nobody")
     except (KubeConfigError, StatusError, httpx.TransportError, TimeoutError) as error:

@@ -10,9 +10,11 @@ import msgspec
 from component_base.clock import Clock
 from component_base.durability import sync_directory
 from component_base.pki import spki_hash, write_private
+from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig
 from kubeclient.rest import RestClient
 from skiff.cluster import workflow
+from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
 from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
@@ -20,7 +22,7 @@ from skiff.cluster.host import directories, preflight, record, storage
 from skiff.cluster.membership import control_plane_join, etcd_members, identity, token_discovery
 from skiff.cluster.membership.token_discovery import Invitation, discover, invitation, server_url
 from skiff.cluster.phases import adoption, startup, teardown
-from skiff.cluster.pki import certificates, shared_keys, worker_certificates
+from skiff.cluster.pki import certificates, config_maps, published, rotation_record, shared_keys, worker_certificates
 from skiff.cluster.supervisor import launch
 from skiff.cluster.workflow import Phase, Say
 
@@ -169,7 +171,7 @@ def _mark_joining(run: Join) -> None:
 async def _request_certificates(run: Join) -> None:
     target = run.options.target
     async with run.client() as client:
-        kubelet_ca = await worker_certificates.kubelet_authority(client, target.server)
+        kubelet_ca = await worker_certificates.fetch_kubelet_ca(client, target.server)
         agents = await worker_certificates.obtain_agents(client, run.node.node_name, target.server, run.ca, run.clock)
     if run.existing is None:
         _mark_joining(run)
@@ -216,12 +218,19 @@ def _mark_joined(run: Join) -> None:
 
 
 async def _rejoin_worker(existing: ClusterSettings, run: Join) -> ClusterSettings:
-    """Handles a worker that has joined before: renews expired credentials, or follows the control plane's new URL."""
+    """Handles a worker that has joined before: replaces invalid credentials, or follows the control plane's new URL."""
     layout, options = run.layout, run.options
     if not _has_same_ca(run):
-        raise SettingsError(f"--ca-hash: this host belongs to another cluster; {PURGE} makes it leave")
+        if not options.token or not await _is_same_cluster(run):
+            raise SettingsError(f"--ca-hash: this host belongs to another cluster; {PURGE} makes it leave")
+        return await _renew_credentials(existing, run)
     if options.token:
-        if not (layout.pki / "ca.crt").exists() or worker_certificates.identity_has_ended(layout, run.clock):
+        if (
+            not (layout.pki / "ca.crt").exists()
+            or worker_certificates.has_expired(layout, run.clock)
+            or rotation_record.local_state(layout).unfinished
+            or await worker_certificates.is_denied(layout, server_url(options.server or existing.server))
+        ):
             return await _renew_credentials(existing, run)
         if not (layout.kubeconfigs / "kubelet.conf").exists():
             # The first join was interrupted before the kubelet had its certificate, and its token may have expired.
@@ -235,6 +244,19 @@ async def _rejoin_worker(existing: ClusterSettings, run: Join) -> ClusterSetting
     return existing
 
 
+async def _is_same_cluster(run: Join) -> bool:
+    """Returns whether a cluster with another CA is this worker's own, after a CA rotation or a restore."""
+    run.ca = await discover(run.options.target, run.clock)
+    try:
+        async with run.client() as client:
+            data = await config_maps.read(client, CLUSTER_SETTINGS)
+    except failures() as error:
+        raise SettingsError(f"cannot read the cluster's identity: {error}; run the command again") from error
+    if known := node_state.load(run.layout).cluster_id:
+        return known == data.get(identity.KEY)
+    return spki_hash((run.layout.pki / "ca.crt").read_bytes()) in data.get(published.RETIRED_CAS, "").split()
+
+
 async def _renew_credentials(existing: ClusterSettings, run: Join) -> ClusterSettings:
     """Gets new certificates for a worker. It stays the same node, with its volumes."""
     layout, clock = run.layout, run.clock
@@ -242,9 +264,9 @@ async def _renew_credentials(existing: ClusterSettings, run: Join) -> ClusterSet
     run.node = msgspec.structs.replace(existing, server=run.options.target.server)
     await _request_certificates(run)
     settings.save(layout.settings, run.node)
-    if launch.restart_readers(layout, token_discovery.FILES):  # after a suspend, they still use the expired ones
+    if launch.restart_readers(layout, token_discovery.FILES):  # they still use the old ones
         deadline = clock.monotonic() + worker_certificates.APPROVAL_SECONDS
-        while worker_certificates.identity_has_ended(layout, clock) and clock.monotonic() < deadline:
+        while not (layout.kubeconfigs / "kubelet.conf").exists() and clock.monotonic() < deadline:
             await clock.sleep(worker_certificates.SERVING_PAUSE_SECONDS)
     return run.node
 

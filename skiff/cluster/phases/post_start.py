@@ -6,7 +6,7 @@ from collections import defaultdict
 import httpx
 
 from apimachinery.errors import StatusError
-from component_base.clock import Clock
+from component_base.clock import Clock, SystemClock
 from component_base.rpc import RpcError
 from cri_shim.entry import DEFAULT_PAUSE_IMAGE, load_into_docker
 from cri_shim.images.built_in import TOOLBOX_IMAGE, NoBusyboxError, toolbox_image
@@ -17,7 +17,7 @@ from skiff.cluster.addons import bootstrap_objects
 from skiff.cluster.backup.images import import_restored
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import versions
-from skiff.cluster.pki import worker_certificates
+from skiff.cluster.pki import published, worker_certificates
 from skiff.cluster.workflow import Say
 
 NODE_SECONDS = 60.0
@@ -32,9 +32,10 @@ async def write_first_objects(
 ) -> None:
     await apiserver_is_ready.wait()
     try:
-        async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+        async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             ca, kubelet_ca = ((layout.pki / name).read_text() for name in ("ca.crt", "kubelet-ca.crt"))
             created = await bootstrap_objects.apply(client, wanted, ca, kubelet_ca, wanted.server)
+            await published.after_start(client, wanted, layout, SystemClock())
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"the first objects could not be written: {error}") from error
     if created:
@@ -47,7 +48,7 @@ async def note_version(wanted: ClusterSettings, layout: Layout) -> None:
     if not version:
         return
     try:
-        async with RestClient(KubeConfig.load(layout.admin_kubeconfig), "skiff") as client:
+        async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             await versions.note(client, wanted.node_name, version)
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"the version of this master could not be noted: {error}; run this again") from error
@@ -56,10 +57,13 @@ async def note_version(wanted: ClusterSettings, layout: Layout) -> None:
 async def renew_worker(wanted: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:
     """If the control plane does not answer, the worker starts with its present certificates. Raises SettingsError."""
     bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
-    if worker_certificates.identity_has_ended(layout, clock) and not bootstrap.exists():
-        raise SettingsError(f"the certificate of this node has ended while it was off; {worker_certificates.ANEW}")
+    advice = worker_certificates.rejoin_advice(wanted.node_name)
+    if worker_certificates.has_expired(layout, clock) and not bootstrap.exists():
+        raise SettingsError(f"the certificate of this node has expired; {advice}")
     if not (layout.kubeconfigs / "kubelet.conf").exists():
         return []
+    if not bootstrap.exists() and await worker_certificates.is_denied(layout, wanted.server):
+        raise SettingsError(f"the cluster denies this node, which was removed or has missed a CA rotation; {advice}")
     try:
         return await worker_certificates.renew(wanted, layout, clock)
     except (SettingsError, KubeConfigError):
@@ -76,10 +80,9 @@ async def is_deleted(wanted: ClusterSettings, layout: Layout) -> bool:
 
 
 async def wait_for_node(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> None:
-    own = "admin.conf" if wanted.role == "control-plane" else "kubelet.conf"
     name = wanted.node_name
     try:
-        async with RestClient(KubeConfig.load(layout.kubeconfigs / own), "skiff") as client:
+        async with RestClient(KubeConfig.load(layout.own_kubeconfig(wanted.role)), "skiff") as client:
             if said := await bootstrap_objects.wait_for_node(client, name, clock, NODE_SECONDS):
                 raise SettingsError(f"node {name} is not Ready: {said}; see `skiff logs kubelet`")
             if wanted.role == "control-plane":

@@ -1,11 +1,12 @@
 """Creates the cluster's keys, certificates and kubeconfigs, as `kubeadm init phase certs` does.
 
-Authorities and the token key are created once. A certificate is issued again if it is missing, expires soon, or lacks a
-name that is needed now; services notice new files by themselves.
+CAs and the ServiceAccount key are created once, and only a rotation replaces them. A certificate is reissued if it is
+missing, expires soon, was revoked, has another issuer, or lacks a name that is needed now.
 """
 
 import base64
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import yaml
@@ -28,12 +29,13 @@ from component_base.pki import (
     write_file,
     write_private,
 )
-from kubeclient.kubeconfig import document
+from kubeclient.agreements.revocations import ADMIN, SUPER_ADMIN, is_generation
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError, document
 from skiff.cluster.addons.manifests import KUBELET_CLIENT, NODE_AGENT_PREFIX, NODE_AGENTS
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.pki import encryption
+from skiff.cluster.pki import encryption, revocation, transaction
 
-#: The first day of 2026, before which there was no cluster. Boards without a battery start in 1970 until NTP answers.
+#: The first day of 2026, before which there was no cluster. Boards without a battery start in 1970 until NTP responds.
 FIRST_DAY = 1_767_225_600.0
 #: `up` renews certificates with less than this left of their year.
 RENEW_DAYS = 60.0
@@ -44,7 +46,7 @@ class PlannedCertificate:
     """One signed certificate: its path below `pki`, or the kubeconfig that contains it; and its contents."""
 
     path: str
-    authority: str
+    ca: str
     common_name: str
     organizations: tuple[str, ...] = ()
     dns: tuple[str, ...] = ()
@@ -52,16 +54,21 @@ class PlannedCertificate:
     usages: Usage = Usage.CLIENT
 
 
-#: Kubelets' serving certificates have an authority of their own: nodes report their own addresses, so only clients of
+#: Kubelets' serving certificates have a CA of their own: nodes report their own addresses, so only clients of
 #: kubelets may trust it.
 KUBELET_CA = "kubelet-ca"
-AUTHORITIES = {"ca": "kubernetes", KUBELET_CA: "kubelet-ca", "front-proxy-ca": "front-proxy-ca", "etcd/ca": "etcd-ca"}
-#: Kubeconfigs of a node's services other than the kubelet.
+CAS = {"ca": "kubernetes", KUBELET_CA: "kubelet-ca", "front-proxy-ca": "front-proxy-ca", "etcd/ca": "etcd-ca"}
+#: The group of admin.conf, as with kubeadm, and that of super-admin.conf, which bypasses authorization.
+ADMINS, MASTERS = "kubeadm:cluster-admins", "system:masters"
+#: Below `pki`: the cluster CA, signed by its predecessors. The apiserver sends these certificates with its own, for
+#: processes that have read the CA before a rotation and never read it again.
+CROSS_CERTIFICATES = "ca-cross.pem"
+#: Kubeconfigs of a node's components other than the kubelet.
 AGENT_FILES = ("kube-proxy.conf", "cluster-dns.conf")
 
 
 def server_names(settings: ClusterSettings) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    """The DNS names and addresses that clients use for the apiserver."""
+    """Returns the DNS names and addresses that clients use for the apiserver."""
     domain = settings.cluster_domain
     service = ("kubernetes", "kubernetes.default", "kubernetes.default.svc", f"kubernetes.default.svc.{domain}")
     extra_ips = [name for name in settings.extra_names if _is_address(name)]
@@ -74,7 +81,7 @@ def _is_address(name: str) -> bool:
     return all(c in "0123456789abcdefABCDEF.:" for c in name) and (name.count(".") == 3 or ":" in name)
 
 
-def wanted(settings: ClusterSettings) -> list[PlannedCertificate]:
+def planned_certificates(settings: ClusterSettings) -> list[PlannedCertificate]:
     dns, ips = server_names(settings)
     node = f"system:node:{settings.node_name}", ("system:nodes",)
     both = Usage.SERVER | Usage.CLIENT
@@ -90,9 +97,10 @@ def wanted(settings: ClusterSettings) -> list[PlannedCertificate]:
     ]
 
 
-def wanted_kubeconfigs(settings: ClusterSettings) -> list[PlannedCertificate]:
+def planned_kubeconfigs(settings: ClusterSettings, admin_group: str = ADMINS) -> list[PlannedCertificate]:
     return [
-        PlannedCertificate("admin.conf", "ca", "kubernetes-admin", ("system:masters",)),
+        PlannedCertificate("super-admin.conf", "ca", SUPER_ADMIN, (MASTERS,)),
+        PlannedCertificate("admin.conf", "ca", ADMIN, (admin_group,)),
         PlannedCertificate("controller-manager.conf", "ca", "system:kube-controller-manager"),
         PlannedCertificate("scheduler.conf", "ca", "system:kube-scheduler"),
         PlannedCertificate("kubelet.conf", "ca", f"system:node:{settings.node_name}", ("system:nodes",)),
@@ -107,107 +115,161 @@ def agent_kubeconfigs(node_name: str) -> list[PlannedCertificate]:
 def ensure(settings: ClusterSettings, layout: Layout, clock: Clock, renew: bool = False) -> list[str]:
     """Creates missing and outdated files; returns the names of those written. `renew` issues all certificates again.
 
-    Raises SettingsError, also if the clock has not been set: what is made now would have ended long ago.
+    Raises SettingsError, also if a CA has expired or the clock has not been set.
     """
     if clock.now() < FIRST_DAY:
         today = timestamps.format(clock.now())[:10]
         raise SettingsError(f"the clock says {today}: set it first, for example with `timedatectl set-ntp true`")
-    written: list[str] = []
-    authorities = {name: ensure_authority(layout.pki, name, AUTHORITIES[name], clock, written) for name in AUTHORITIES}
-    if not (layout.pki / "sa.key").exists():  # a new one would end all tokens
-        private, public = signing_key_pair()
-        write_file(layout.pki / "sa.pub", public, 0o644)
-        write_private(layout.pki / "sa.key", private)
-        written.append("sa")
-    if encryption.ensure(layout.pki):
-        written.append(encryption.FILE)
-    for item in wanted(settings):
-        if ensure_pair(layout.pki, item, authorities[item.authority], clock, renew=renew):
-            written.append(item.path)
-    for entry in wanted_kubeconfigs(settings):
-        path = layout.kubeconfigs / entry.path
-        if renew or not is_good_kubeconfig(path, entry, settings.server, authorities["ca"].certificate_pem, clock):
-            pair = authorities["ca"].issue(entry.common_name, entry.organizations)
-            write_private(path, kubeconfig(settings.server, authorities["ca"].certificate_pem, pair))
-            written.append(entry.path)
+    with transaction.locked(layout):
+        # Before the CA, whose absence shows that the cluster is new.
+        written = [encryption.FILE] if encryption.ensure(layout.pki) else []
+        cas = {name: ensure_ca(layout.pki, name, CAS[name], clock, written) for name in CAS}
+        for name, ca in cas.items():
+            if days_left(ca.certificate_pem, clock.now()) <= 0:
+                raise SettingsError(
+                    f"CA certificate {layout.pki / name}.crt has expired on {ca.certificate.not_valid_after_utc:%F}; "
+                    "if this host's clock is right, run `skiff certs rotate-ca` on each control-plane node"
+                )
+        if not (layout.pki / "sa.key").exists():  # a new one would invalidate all tokens
+            private, public = signing_key_pair()
+            write_file(layout.pki / "sa.pub", public, 0o644)
+            write_private(layout.pki / "sa.key", private)
+            written.append("sa")
+        for item in planned_certificates(settings):
+            if ensure_pair(layout.pki, item, cas[item.ca], clock, renew=renew):
+                written.append(item.path)
+        for item in planned_kubeconfigs(settings, MASTERS if _is_legacy_admin(layout) else ADMINS):
+            if _ensure_kubeconfig(item, settings, layout, cas["ca"], clock, renew):
+                written.append(item.path)
     return written
 
 
-def ensure_authority(folder: Path, name: str, title: str, clock: Clock, written: list[str]) -> CertificateAuthority:
-    """Adds `name` to `written` if the authority is new. Raises SettingsError that names a damaged or missing file."""
-    certificate, key = folder / f"{name}.crt", folder / f"{name}.key"
-    if not certificate.exists():  # never for a missing key: nobody would trust what a new authority signs
+def demote_admin(settings: ClusterSettings, layout: Layout, clock: Clock) -> None:
+    """Moves the admin.conf of an earlier version out of system:masters. The binding for ADMINS must exist."""
+    if _is_legacy_admin(layout):
+        with transaction.locked(layout):
+            for item in planned_kubeconfigs(settings):
+                if item.common_name in (SUPER_ADMIN, ADMIN):
+                    _ensure_kubeconfig(item, settings, layout, load_ca(layout.pki, "ca", clock), clock, renew=False)
+
+
+def _is_legacy_admin(layout: Layout) -> bool:
+    try:
+        pem = KubeConfig.load(layout.admin_kubeconfig).client_certificate or b""
+        return MASTERS in organizations(x509.load_pem_x509_certificate(pem).subject)
+    except (KubeConfigError, ValueError):
+        return False
+
+
+def _ensure_kubeconfig(
+    item: PlannedCertificate,
+    settings: ClusterSettings,
+    layout: Layout,
+    ca: CertificateAuthority,
+    clock: Clock,
+    renew: bool,
+) -> bool:
+    """Issues the kubeconfig if it is missing, outdated or revoked, or with `renew`. Returns whether it did."""
+    path, ca_bundle = layout.kubeconfigs / item.path, (layout.pki / "ca.crt").read_bytes()
+    item = replace(item, organizations=(*item.organizations, *revocation.local(layout).groups_for(item.common_name)))
+    if not renew and is_good_kubeconfig(path, item, settings.server, ca_bundle, clock):
+        return False
+    write_private(path, kubeconfig(settings.server, ca_bundle, ca.issue(item.common_name, item.organizations)))
+    return True
+
+
+def ensure_ca(directory: Path, name: str, title: str, clock: Clock, written: list[str]) -> CertificateAuthority:
+    """Loads a CA, or creates it with the common name `title` and adds `name` to `written`. Raises SettingsError."""
+    certificate, key = directory / f"{name}.crt", directory / f"{name}.key"
+    if not certificate.exists():  # never for a missing key: nobody would trust what a new CA signs
         CertificateAuthority.create(title, clock=clock).pair().write(certificate, key)
         written.append(name)
+    return load_ca(directory, name, clock)
+
+
+def load_ca(directory: Path, name: str, clock: Clock) -> CertificateAuthority:
+    """Loads the first CA of a bundle. Raises SettingsError that names a corrupt or missing file."""
     try:
-        return CertificateAuthority.load(certificate, key, clock)
+        return CertificateAuthority.load(directory / f"{name}.crt", directory / f"{name}.key", clock)
     except (ValueError, FileNotFoundError) as error:
         raise SettingsError(f"{error}; put back a copy, for example from a backup") from error
 
 
+def pem_blocks(bundle: bytes) -> list[bytes]:
+    """Splits a bundle into its certificates or public keys."""
+    return [block + b"\n" for block in re.findall(rb"-----BEGIN [^-]+-----[^-]+-----END [^-]+-----", bundle)]
+
+
+def cross_certificates(directory: Path, clock: Clock) -> list[bytes]:
+    """Returns the unexpired certificates of CROSS_CERTIFICATES, the newest first."""
+    path = directory / CROSS_CERTIFICATES
+    return [one for one in pem_blocks(path.read_bytes()) if days_left(one, clock.now()) > 0] if path.exists() else []
+
+
 def ensure_pair(
-    folder: Path,
+    directory: Path,
     item: PlannedCertificate,
-    authority: CertificateAuthority,
+    ca: CertificateAuthority,
     clock: Clock,
     days: int = LEAF_DAYS,
     renew: bool = False,
 ) -> bool:
-    """Issues the certificate below `folder` if it is missing or outdated, or with `renew`. Returns whether it did."""
-    certificate, key = folder / f"{item.path}.crt", folder / f"{item.path}.key"
-    if not renew and _is_good(certificate, key, item, authority, clock):
+    """Issues a certificate in `directory` if it is missing or outdated, or with `renew`. Returns whether it did."""
+    certificate, key = directory / f"{item.path}.crt", directory / f"{item.path}.key"
+    if not renew and _is_good(certificate, key, item, ca, clock):
         return False
-    pair = authority.issue(item.common_name, item.organizations, item.dns, item.ips, item.usages, days)
-    pair.write(certificate, key)
+    pair = ca.issue(item.common_name, item.organizations, item.dns, item.ips, item.usages, days)
+    chain = cross_certificates(directory, clock) if item.path == "apiserver" else []
+    KeyPair(b"".join([pair.certificate, *chain]), pair.key).write(certificate, key)
     return True
 
 
-def _is_good(
-    certificate: Path, key: Path, item: PlannedCertificate, authority: CertificateAuthority, clock: Clock
-) -> bool:
+def _is_good(certificate: Path, key: Path, item: PlannedCertificate, ca: CertificateAuthority, clock: Clock) -> bool:
     try:
         pem, private = certificate.read_bytes(), load_pem_private_key(key.read_bytes(), None)
     except (FileNotFoundError, ValueError):
         return False
-    if not is_issued_by(pem, authority.certificate_pem) or not _is_timely(pem, clock):
+    if not is_issued_by(pem, ca.certificate_pem) or not _is_timely(pem, clock):
         return False
     found = x509.load_pem_x509_certificate(pem)  # an interrupted renewal may have written only the key
     return found.public_key() == private.public_key() and alternative_names(found) >= {*item.dns, *item.ips}
 
 
 def _is_timely(pem: bytes, clock: Clock) -> bool:
-    """Valid now, which it is not if the clock was ahead when it was issued; and for a while longer."""
+    """Returns whether a certificate is valid now and for more than RENEW_DAYS."""
     begin = x509.load_pem_x509_certificate(pem).not_valid_before_utc.timestamp()
     return begin <= clock.now() and days_left(pem, clock.now()) > RENEW_DAYS
 
 
-def is_issued_by(pem: bytes, authority: bytes) -> bool:
-    """Also False if `pem` is not a certificate."""
+def is_issued_by(pem: bytes, ca: bytes) -> bool:
+    """Returns whether the first CA of the bundle `ca` has signed `pem`; False if that is not a certificate."""
     try:
         found = x509.load_pem_x509_certificate(pem)
-        found.verify_directly_issued_by(x509.load_pem_x509_certificate(authority))
+        found.verify_directly_issued_by(x509.load_pem_x509_certificate(ca))
     except (ValueError, TypeError, x509.InvalidVersion, InvalidSignature):
         return False
     return True
 
 
-def is_good_kubeconfig(path: Path, wanted: PlannedCertificate, server: str, authority: bytes, clock: Clock) -> bool:
-    """Whether the file exists, is for this user and cluster, and does not expire soon."""
+def is_good_kubeconfig(path: Path, planned: PlannedCertificate, server: str, ca: bytes, clock: Clock) -> bool:
+    """Returns whether the file exists, is for this user and cluster, and does not expire soon."""
     try:
         content = yaml.safe_load(path.read_text())
         cluster = content["clusters"][0]["cluster"]
         pem = base64.b64decode(content["users"][0]["user"]["client-certificate-data"])
-        ca = base64.b64decode(cluster["certificate-authority-data"])
+        trusted = base64.b64decode(cluster["certificate-authority-data"])
         is_timely = _is_timely(pem, clock)
         subject = x509.load_pem_x509_certificate(pem).subject
     except (OSError, ValueError, KeyError, IndexError, TypeError, yaml.YAMLError):
         return False
-    is_theirs = (common_name(subject), organizations(subject)) == (wanted.common_name, wanted.organizations)
-    return is_theirs and ca == authority and cluster["server"] == server and is_timely
+    # Workers do not know their generation: the signer adds it.
+    groups = tuple(one for one in organizations(subject) if one in planned.organizations or not is_generation(one))
+    is_theirs = (common_name(subject), groups) == (planned.common_name, planned.organizations)
+    return is_theirs and trusted == ca and is_issued_by(pem, ca) and cluster["server"] == server and is_timely
 
 
 def kubeconfig(server: str, ca: bytes, pair: KeyPair | None = None, token: str = "", name: str = "skiff") -> bytes:
-    """One cluster and one user, with all data inline, so that the file can be copied elsewhere."""
+    """Returns a kubeconfig with all data inline, so that the file can be copied elsewhere."""
 
     def text(data: bytes) -> str:
         return base64.b64encode(data).decode()
@@ -228,7 +290,7 @@ class Expiry:
 
 
 def expiries(layout: Layout, clock: Clock) -> list[Expiry]:
-    """All certificates of the cluster on this host, the earliest expiry first. Raises SettingsError."""
+    """Returns all certificates of the cluster on this host, the earliest expiry first. Raises SettingsError."""
     found: list[Expiry] = []
     for path in (*sorted(layout.pki.rglob("*.crt")), *sorted(layout.kubeconfigs.glob("*.conf"))):
         name, pem = str(path).removeprefix(f"{layout.pki}/").removesuffix(".crt"), path.read_bytes()

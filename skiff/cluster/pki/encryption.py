@@ -1,12 +1,14 @@
-"""The file that tells apiservers with which key they encrypt Secrets in the store.
+"""The EncryptionConfiguration with which apiservers encrypt Secrets at rest.
 
-Its first key comes from that of the cluster's authority, which every master has, so masters agree on it. Once the file
-is there, only people change it.
+A new cluster gets a random key. A rotation adds a key and keeps the earlier ones for decryption, so older snapshots of
+the datastore stay readable.
 """
 
 import base64
+import secrets
 from itertools import count
 from pathlib import Path
+from typing import Any
 
 import yaml
 from cryptography.hazmat.primitives.hashes import SHA256
@@ -18,21 +20,33 @@ from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, S
 
 #: Below `pki`.
 FILE = ENCRYPTION
-#: With it, an apiserver has another file.
+#: Below `pki`: exists if the keys cannot be derived from the CA, so a missing FILE must not be generated again.
+INDEPENDENT = "encryption.independent"
+#: The setting that gives an apiserver another file.
 FLAG = "apiserver.encryption-provider-config"
 _HEAD = """\
-# Secrets are encrypted with the first key and decrypted with each of them; `identity` reads those that were stored
-# before. Masters share this file: change it on all of them. They read it again within a minute.
+# Secrets are encrypted with the first key and decrypted with any of them; `identity` reads unencrypted ones.
+# All control-plane nodes need the same keys. `skiff certs rotate-encryption-key` adds a new key on all of them.
 """
 
 
 def ensure(pki: Path) -> bool:
-    """Returns whether the file was missing."""
+    """Creates the file if it is missing, and returns whether it did. Raises SettingsError if its keys are lost."""
     if (pki / FILE).exists():
         return False
-    authority = load_pem_private_key((pki / "ca.key").read_bytes(), None)
-    seed = authority.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
-    key = HKDF(SHA256(), 32, None, b"skiff: Secrets in the store").derive(seed)
+    if not (pki / "ca.crt").exists():
+        write_private(pki / INDEPENDENT, b"")
+        key = secrets.token_bytes(32)
+    elif (pki / INDEPENDENT).exists() or not (pki / "ca.key").exists():
+        raise SettingsError(
+            f"{pki / FILE} is missing, and Secrets cannot be read without it; copy it from another control-plane node "
+            "or from a backup"
+        )
+    else:
+        # The control-plane nodes of a cluster from before encryption at rest must agree on a key without talking.
+        ca_key = load_pem_private_key((pki / "ca.key").read_bytes(), None)
+        seed = ca_key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption())
+        key = HKDF(SHA256(), 32, None, b"skiff: Secrets in the store").derive(seed)
     aesgcm = {"keys": [{"name": "key1", "secret": base64.b64encode(key).decode()}]}
     found = {
         "apiVersion": "apiserver.config.k8s.io/v1",
@@ -43,10 +57,46 @@ def ensure(pki: Path) -> bool:
     return True
 
 
-def take_over(layout: Layout, wanted: ClusterSettings) -> None:
-    """If a file of the user's own is not named any more, its keys go on being the cluster's: it has encrypted Secrets.
+def check_rotatable(settings: ClusterSettings, layout: Layout) -> None:
+    """Raises SettingsError unless this node encrypts Secrets with a key in FILE."""
+    if FLAG in settings.extra_config:
+        raise SettingsError(
+            f"the apiserver reads its keys from {settings.extra_config[FLAG]}; rotate them there, or run `skiff up` "
+            f"with an --extra-config that leaves {FLAG} out"
+        )
+    _read(layout)
 
-    The earlier files stay beside it: each may have keys of other Secrets. Raises SettingsError.
+
+def with_key(layout: Layout, name: str, secret: bytes, primary: bool) -> dict[Path, bytes]:
+    """Returns the files that add a key: for encryption if `primary`, otherwise for decryption only."""
+    configuration, keys = _read(layout)
+    keys[:] = [key for key in keys if key["name"] != name]
+    keys.insert(0 if primary else len(keys), {"name": name, "secret": base64.b64encode(secret).decode()})
+    content = _HEAD + yaml.safe_dump(configuration, sort_keys=False)
+    return {layout.pki / FILE: content.encode(), layout.pki / INDEPENDENT: b""}
+
+
+def _read(layout: Layout) -> tuple[dict[str, Any], list[dict[str, str]]]:
+    """Returns the configuration, and the list of keys in it whose first encrypts Secrets. Raises SettingsError."""
+    path = layout.pki / FILE
+    try:
+        configuration = yaml.safe_load(path.read_bytes())
+        entries = [one for one in configuration["resources"] if {"secrets", "*.", "*.*"} & set(one["resources"])]
+        ((provider, options),) = entries[0]["providers"][0].items()
+        if provider not in ("aesgcm", "aescbc", "secretbox"):
+            raise SettingsError(f"{path}: Secrets use the provider {provider}, which has no key in this file to rotate")
+        return configuration, options["keys"]
+    except (OSError, yaml.YAMLError, LookupError, TypeError, ValueError, AttributeError) as error:
+        # Without the error's text, which may quote a key.
+        raise SettingsError(
+            f"{path} is not an EncryptionConfiguration for Secrets; restore it from a backup"
+        ) from error
+
+
+def take_over(layout: Layout, wanted: ClusterSettings) -> None:
+    """Copies the user's own configuration to FILE when FLAG is dropped, since its keys have encrypted Secrets.
+
+    Earlier contents of FILE are kept next to it: they may hold the keys of other Secrets. Raises SettingsError.
     """
     before = load(layout.settings)
     named = before.extra_config.get(FLAG) if before is not None else None

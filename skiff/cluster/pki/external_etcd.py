@@ -1,11 +1,11 @@
-"""Certificates of a store that runs outside the cluster: made for a new one, kept from one that is there.
+"""Certificates of an external etcd: generates them for a new one, and imports those of an existing one.
 
-No service can renew them, since only the user knows the folder and reaches the members' hosts. So they last as long as
-their authority.
+No component can renew them, since only the user knows the directory and reaches the members' hosts. So they are valid
+as long as their CA.
 
-FOLDER/ca.crt ca.key               its authority; the key is needed only to make more certificates
-FOLDER/client.crt client.key       what apiservers show it
-FOLDER/ADDRESS/server.crt server.key   what the member at this address shows clients and the other members
+DIRECTORY/ca.crt ca.key                   its CA; the key is needed only to issue more certificates
+DIRECTORY/client.crt client.key           the apiservers' client certificate
+DIRECTORY/ADDRESS/server.crt server.key   the serving and peer certificate of the member at this address
 """
 
 from collections.abc import Sequence
@@ -14,36 +14,37 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.pki import CA_DAYS, Usage, days_left, write_file
 from skiff.cluster.config.settings import OUTSIDE_STORE, Layout, SettingsError
-from skiff.cluster.pki.certificates import PlannedCertificate, ensure_authority, ensure_pair, is_issued_by
+from skiff.cluster.pki.certificates import PlannedCertificate, ensure_ca, ensure_pair, is_issued_by
 
 
-def make(folder: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
-    """Certificates for the masters and for members at these addresses. Returns the written ones.
+def make(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
+    """Issues certificates for apiservers and for members at these addresses. Returns the files written.
 
-    Those that are there and do not end soon are kept, and so is the authority. Raises SettingsError if it has ended or
-    is damaged.
+    The CA and certificates that do not expire soon are kept. Raises SettingsError if the CA has expired or is corrupt.
     """
     written: list[str] = []
-    authority = ensure_authority(folder, "ca", "etcd-ca", clock, written)
-    if days_left(authority.certificate_pem, clock.now()) <= 0:
-        raise SettingsError(f"FOLDER: the authority {folder / 'ca.crt'} has ended; name a new folder")
+    ca = ensure_ca(directory, "ca", "etcd-ca", clock, written)
+    if days_left(ca.certificate_pem, clock.now()) <= 0:
+        raise SettingsError(
+            f"CA certificate {directory / 'ca.crt'} has expired; pass a new directory to generate a new CA"
+        )
     both = Usage.SERVER | Usage.CLIENT
-    wanted = [PlannedCertificate("client", "ca", "kube-apiserver-etcd-client")]
+    planned = [PlannedCertificate("client", "ca", "kube-apiserver-etcd-client")]
     for address in addresses:
-        wanted.append(
+        planned.append(
             PlannedCertificate(f"{address}/server", "ca", address, (), ("localhost",), ("127.0.0.1", address), both)
         )
-    written += [item.path for item in wanted if ensure_pair(folder, item, authority, clock, CA_DAYS)]
-    return [folder / f"{name}.crt" for name in written]
+    written += [item.path for item in planned if ensure_pair(directory, item, ca, clock, CA_DAYS)]
+    return [directory / f"{name}.crt" for name in written]
 
 
-def keep(layout: Layout, folder: Path) -> None:
-    """Copy what the apiserver needs to the cluster's own files. Raises SettingsError."""
+def keep(layout: Layout, directory: Path) -> None:
+    """Copies what the apiserver needs to the cluster's own files. Raises SettingsError."""
     try:
-        contents = {name: (folder / Path(name).name).read_bytes() for name in OUTSIDE_STORE}
+        contents = {name: (directory / Path(name).name).read_bytes() for name in OUTSIDE_STORE}
     except OSError as error:
         raise SettingsError(f"--etcd-certificates: {error.filename} cannot be read: {error.strerror}") from error
     if not is_issued_by(contents[OUTSIDE_STORE[1]], contents[OUTSIDE_STORE[0]]):
-        raise SettingsError(f"--etcd-certificates: {folder / 'client.crt'} is not issued by {folder / 'ca.crt'}")
+        raise SettingsError(f"--etcd-certificates: {directory / 'client.crt'} is not issued by {directory / 'ca.crt'}")
     for name, content in contents.items():
         write_file(layout.pki / name, content, 0o600 if name.endswith(".key") else 0o644)

@@ -1,5 +1,5 @@
-"""What a further master needs to be a master: the authorities' keys, the keys that sign tokens and encrypt Secrets,
-where the store is.
+"""What an additional control-plane node needs: the CA keys, the keys that sign tokens and encrypt Secrets, and the
+addresses of the datastore.
 
 `skiff token create --control-plane` encrypts them and stores them in the cluster as a Secret. It prints the key that
 opens them, and a token: only this token may read the Secret. When the token expires, its own Secret is deleted, and the
@@ -17,19 +17,34 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from apimachinery import Obj
-from component_base.pki import write_file
 from kubeclient.agreements.bootstrap_tokens import PREFIX as TOKEN_PREFIX
 from skiff.cluster.addons.manifests import LABELS
 from skiff.cluster.config.settings import OUTSIDE_STORE, Layout, SettingsError
-from skiff.cluster.pki import bootstrap_tokens, encryption
+from skiff.cluster.pki import (
+    bootstrap_tokens,
+    ca_rotation,
+    certificates,
+    encryption,
+    revocation,
+    rotation_record,
+    transaction,
+)
 
 DEFAULT_TTL = "2h"
-#: Below `pki`. Everything else there is issued by these, on each master for itself.
+#: Below `pki`. Everything else there is issued by these, on each control-plane node for itself.
 FILES = (
     *(f"{name}.{ending}" for name in ("ca", "kubelet-ca", "front-proxy-ca", "etcd/ca") for ending in ("crt", "key")),
     "sa.key",
     "sa.pub",
     encryption.FILE,
+)
+#: Shared if they exist.
+OPTIONAL_FILES = (
+    *OUTSIDE_STORE,
+    encryption.INDEPENDENT,
+    revocation.FILE,
+    certificates.CROSS_CERTIFICATES,
+    ca_rotation.RETIRED,
 )
 PREFIX, KEY = "control-plane-keys-", "sealed"
 NONCE_BYTES = 12
@@ -37,53 +52,52 @@ _KEY = re.compile(r"[0-9a-f]{64}")
 
 
 class SharedKeys(msgspec.Struct, frozen=True, kw_only=True):
-    """`files` maps names in FILES, and those of an outside store, to their text."""
+    """`files` maps names in FILES and OPTIONAL_FILES to their text."""
 
     files: Mapping[str, str]
     apiserver_port: int
-    etcd_servers: tuple[str, ...] = ()  # an outside store; empty: each master has a member of the cluster's own
-    members: tuple[str, ...] = ()  # client URLs of members of that store
+    etcd_servers: tuple[str, ...] = ()  # an external etcd; empty: each control-plane node runs a member
+    members: tuple[str, ...] = ()  # client URLs of the built-in datastore's members
 
     def __repr__(self) -> str:
         return f"SharedKeys({', '.join(self.files)})"
 
 
 def read_files(layout: Layout) -> dict[str, str]:
-    """Raises SettingsError where one is missing: then this host cannot make masters."""
-    outside = [name for name in OUTSIDE_STORE if (layout.pki / name).exists()]
+    """Reads the shared files. Raises SettingsError if a required one is missing."""
+    optional = [name for name in OPTIONAL_FILES if (layout.pki / name).exists()]
     try:
-        return {name: (layout.pki / name).read_text() for name in (*FILES, *outside)}
+        return {name: (layout.pki / name).read_text() for name in (*FILES, *optional)}
     except OSError as error:
         raise SettingsError(f"{error.filename} cannot be read: {error.strerror}; `skiff up` makes it") from error
 
 
 def write_files(layout: Layout, keys: SharedKeys) -> None:
-    for name in (*FILES, *OUTSIDE_STORE):
-        if name in keys.files:
-            mode = 0o644 if name.endswith((".crt", ".pub")) else 0o600
-            write_file(layout.pki / name, keys.files[name].encode(), mode)
+    """Writes the shared files, replacing what a rotation has left from an earlier membership."""
+    files = {layout.pki / name: keys.files[name].encode() for name in (*FILES, *OPTIONAL_FILES) if name in keys.files}
+    with transaction.locked(layout):
+        transaction.commit(layout, files)
+        (layout.pki / rotation_record.STATE_FILE).unlink(missing_ok=True)
 
 
 def draw_key() -> str:
-    """64 hex digits, 256 bits."""
+    """Generates a key of 256 bits, as 64 hex digits."""
     return os.urandom(32).hex()
 
 
 def seal(keys: SharedKeys, key: str, token_id: str) -> bytes:
-    """AES-256-GCM, bound to the token."""
+    """Encrypts the keys with AES-256-GCM, bound to the token."""
     nonce = os.urandom(NONCE_BYTES)
     return nonce + AESGCM(bytes.fromhex(key)).encrypt(nonce, msgspec.json.encode(keys), token_id.encode())
 
 
 def check_key(key: str) -> None:
     if not _KEY.fullmatch(key):
-        raise SettingsError(
-            "--certificate-key: not 64 hex digits; `skiff token create --control-plane` on a master prints one"
-        )
+        raise SettingsError("--certificate-key: not 64 hex digits; `skiff token create --control-plane` prints one")
 
 
 def unseal(secret: Mapping[str, Any], key: str, token_id: str) -> SharedKeys:
-    """Raises SettingsError."""
+    """Decrypts the keys in a Secret. Raises SettingsError."""
     try:
         sealed = base64.b64decode(secret["data"][KEY], validate=True)
         plain = AESGCM(bytes.fromhex(key)).decrypt(sealed[:NONCE_BYTES], sealed[NONCE_BYTES:], token_id.encode())
@@ -98,7 +112,7 @@ def unseal(secret: Mapping[str, Any], key: str, token_id: str) -> SharedKeys:
 
 
 def objects(sealed: bytes, token_id: str, token_uid: str) -> list[tuple[str, Obj]]:
-    """(collection path, object): the Secret, and the right to read it for the token's user alone."""
+    """Returns (collection path, object) for the Secret, and for permission to read it for the token's user alone."""
     rbac = "rbac.authorization.k8s.io"
     name = PREFIX + token_id
     owner = {"apiVersion": "v1", "kind": "Secret", "name": TOKEN_PREFIX + token_id, "uid": token_uid}

@@ -1,42 +1,62 @@
 """A worker's certificates besides those that its kubelet requests: for its proxy and DNS server.
 
-Also makes sure that the kubelet serves with a certificate from the authority that clients of kubelets trust.
+Also makes sure that the kubelet serves with a certificate from the CA that clients of kubelets trust.
 """
 
+import asyncio
 import ssl
+from dataclasses import replace
+from pathlib import Path
 
 import httpx
 
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
-from component_base.pki import write_file, write_private
+from component_base.pki import KeyPair, write_file, write_private
 from kubeclient import certificate_files
-from kubeclient.certificate_request import CertificateSubject, RequestRefused, obtain
-from kubeclient.kubeconfig import KubeConfig
+from kubeclient.certificate_request import CertificateSubject, RequestRefused, client_wish, obtain, serving_wish
+from kubeclient.failures import failures
+from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
 from skiff.cluster.addons.manifests import KUBELET_SERVING_CA, NODE_AGENT_PREFIX, NODE_AGENTS
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host.probe import accepts
-from skiff.cluster.pki import certificates
+from skiff.cluster.pki import ca_rotation, certificates
+from skiff.cluster.pki.rotation_record import STATE_FILE, Phase, Rotation
 
 CLIENT_SIGNER = "kubernetes.io/kube-apiserver-client"
 KUBELET_CA_FILE = f"{certificates.KUBELET_CA}.crt"
 BOOTSTRAP = "bootstrap-kubelet.conf"
 APPROVAL_SECONDS = 60.0
 SERVING_PAUSE_SECONDS = 0.5
+#: A worker must also start while its control plane is down.
+CHECK_SECONDS = 5.0
 
-#: What to do if the node's certificates have expired: the apiserver accepts nothing else that the node has.
-ANEW = "run `skiff token create` on a master, and here the command that it prints"
+
+def rejoin_advice(node_name: str) -> str:
+    """Returns what to do when the apiserver accepts none of a worker's certificates."""
+    return f"run `skiff token create --node-name {node_name}` on a control-plane node, and here the command it prints"
 
 
-def identity_has_ended(layout: Layout, clock: Clock) -> bool:
-    """Whether a worker was off for so long that its kubelet's certificate has ended."""
+def has_expired(layout: Layout, clock: Clock) -> bool:
+    """Returns whether a worker was off for so long that its kubelet's certificate has expired."""
     path = layout.kubelet / "pki" / certificate_files.CLIENT
     return path.exists() and certificate_files.read(path, clock.now()) is None
 
 
-async def kubelet_authority(client: RestClient, server: str) -> bytes:
-    """The PEM of the authority for kubelets' serving certificates. Raises SettingsError."""
+async def is_denied(layout: Layout, server: str) -> bool:
+    """Returns whether the apiserver responds to the kubelet's certificate with 401; False if it does not respond."""
+    try:
+        config = replace(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), server=server)
+        async with RestClient(config, "skiff") as client, asyncio.timeout(CHECK_SECONDS):
+            await client.get("/api")
+    except failures(KubeConfigError) as error:
+        return isinstance(error, StatusError) and error.code == 401
+    return False
+
+
+async def fetch_kubelet_ca(client: RestClient, server: str) -> bytes:
+    """Returns the CA bundle for kubelets' serving certificates. Raises SettingsError."""
     try:
         found = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{KUBELET_SERVING_CA}")
         return str(found["data"]["ca.crt"]).encode()
@@ -46,7 +66,7 @@ async def kubelet_authority(client: RestClient, server: str) -> bytes:
 
 
 async def obtain_agents(client: RestClient, node_name: str, server: str, ca: bytes, clock: Clock) -> dict[str, bytes]:
-    """The kubeconfigs of this node's proxy and DNS server, by file name. Raises SettingsError."""
+    """Returns new kubeconfigs for this node's proxy and DNS server, by file name. Raises SettingsError."""
     user = NODE_AGENT_PREFIX + node_name
     try:
         pair = await obtain(client, clock, CertificateSubject(CLIENT_SIGNER, user, NODE_AGENTS), APPROVAL_SECONDS)
@@ -56,7 +76,11 @@ async def obtain_agents(client: RestClient, node_name: str, server: str, ca: byt
 
 
 def write(layout: Layout, ca: bytes, kubelet_ca: bytes, agents: dict[str, bytes], bootstrap: bytes) -> None:
-    """Writes all files that a worker's services read, before they start."""
+    """Writes the credentials of a worker that joins, and discards earlier ones, so that the kubelet uses the token."""
+    (layout.kubeconfigs / "kubelet.conf").unlink(missing_ok=True)
+    (layout.pki / STATE_FILE).unlink(missing_ok=True)
+    for name in (certificate_files.CLIENT, certificate_files.SERVER):
+        (layout.kubelet / "pki" / name).unlink(missing_ok=True)
     write_file(layout.pki / "ca.crt", ca, 0o644)
     write_file(layout.pki / KUBELET_CA_FILE, kubelet_ca, 0o644)
     for file, content in agents.items():
@@ -78,7 +102,7 @@ async def renew(settings: ClusterSettings, layout: Layout, clock: Clock, force: 
     if are_good and (layout.pki / KUBELET_CA_FILE).exists() and not force:
         return []
     async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff", clock) as client:
-        kubelet_ca = await kubelet_authority(client, settings.server)
+        kubelet_ca = await fetch_kubelet_ca(client, settings.server)
         agents = await obtain_agents(client, settings.node_name, settings.server, ca, clock)
     write_file(layout.pki / KUBELET_CA_FILE, kubelet_ca, 0o644)
     for file, content in agents.items():
@@ -86,8 +110,42 @@ async def renew(settings: ClusterSettings, layout: Layout, clock: Clock, force: 
     return sorted(agents)
 
 
+async def rotation_files(
+    client: RestClient, rotation: Rotation, settings: ClusterSettings, layout: Layout, clock: Clock
+) -> dict[Path, bytes]:
+    """Returns the files that a worker writes in the current phase of a CA rotation.
+
+    In the phase REISSUE it requests new certificates. Raises SettingsError, RequestRefused, or what `client` raises.
+    """
+    name, kubelet = settings.node_name, layout.kubelet / "pki"
+    files = {
+        layout.pki / file: ca_rotation.bundle((layout.pki / file).read_bytes(), rotation.public[file], rotation.phase)
+        for file in ("ca.crt", KUBELET_CA_FILE)
+    }
+    ca_bundle = files[kubelet / "ca.crt"] = files[layout.pki / "ca.crt"]
+
+    async def reissue(subject: CertificateSubject, ca_file: str) -> KeyPair:
+        pair = await obtain(client, clock, subject, APPROVAL_SECONDS)
+        if not certificates.is_issued_by(pair.certificate, rotation.public[ca_file]):
+            raise SettingsError(f"the signer {subject.signer} does not use the new CA")
+        return pair
+
+    if rotation.phase is Phase.REISSUE:
+        own = await reissue(client_wish(name), "ca.crt")
+        serving = await reissue(serving_wish(name, settings.node_ips), KUBELET_CA_FILE)
+        agent = await reissue(CertificateSubject(CLIENT_SIGNER, NODE_AGENT_PREFIX + name, NODE_AGENTS), "ca.crt")
+        files[kubelet / certificate_files.CLIENT] = own.certificate + own.key
+        files[kubelet / certificate_files.SERVER] = serving.certificate + serving.key
+    else:
+        current = KubeConfig.load(layout.kubeconfigs / certificates.AGENT_FILES[0])
+        agent = KeyPair(current.client_certificate or b"", current.client_key or b"")
+    for file in certificates.AGENT_FILES:
+        files[layout.kubeconfigs / file] = certificates.kubeconfig(settings.server, ca_bundle, agent)
+    return files
+
+
 async def serves_verified(settings: ClusterSettings, layout: Layout, clock: Clock, seconds: float) -> bool:
-    """Waits until the kubelet serves with a certificate of the cluster; before that, logs and exec are refused."""
+    """Waits until the kubelet serves with a certificate of the cluster; before that, logs and exec fail."""
     context = ssl.create_default_context(cafile=str(layout.pki / KUBELET_CA_FILE))
     end = clock.monotonic() + seconds
     while clock.monotonic() < end:

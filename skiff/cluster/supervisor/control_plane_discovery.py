@@ -44,6 +44,14 @@ def authority(ca: Path) -> str:
     return hashlib.sha256(ca.read_bytes().strip()).hexdigest()
 
 
+def _is_current(cluster: str, ca: Path) -> bool:
+    """Returns False once a rotation has changed the CA."""
+    try:
+        return authority(ca) == cluster
+    except OSError:
+        return False
+
+
 def question(cluster: str, own: str = "") -> bytes:
     return f"skiff where {cluster} {own}".ljust(QUESTION_BYTES).encode()
 
@@ -127,12 +135,13 @@ class Lookout:
                 ears.append((await loop.create_datagram_endpoint(ear, local_addr=(everywhere, port)))[0])
             everybody = (ALL_NODES, port, 0, _device_of(self._wanted.node_ip)) if v6 else ("255.255.255.255", port)
             async with asyncio.TaskGroup() as group:
-                group.create_task(self._note_what_is_heard())
-                while True:
+                noting = group.create_task(self._note_what_is_heard())
+                while _is_current(cluster, self._layout.pki / "ca.crt"):
                     is_lost = await self._is_lost()
                     if is_lost:
                         asking.sendto(question(cluster, own), everybody)
                     await self._clock.sleep(ASK_SECONDS if is_lost else LOOK_SECONDS)
+                noting.cancel()
         finally:
             for transport in ears:
                 transport.close()

@@ -16,6 +16,7 @@ from component_base.tasks import clock_changed, first_of
 from skiff.cluster.config import schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import fallback_address
+from skiff.cluster.supervisor import credential_watch
 from skiff.cluster.supervisor.control_plane_discovery import Lookout
 
 log = logging.getLogger(__name__)
@@ -31,6 +32,7 @@ def all_of(wanted: ClusterSettings, layout: Layout, clock: Clock, finish: bool) 
     is_worker = wanted.role == "worker"
     found = [
         renew_each_day(layout, clock),
+        credential_watch.run(wanted, layout, clock),
         Lookout(wanted, layout, clock).run(),
         fallback_address.keep(wanted.node_ips, clock, partial(finish_start, layout, clock) if is_worker else None),
     ]

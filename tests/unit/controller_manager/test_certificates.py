@@ -22,7 +22,7 @@ from controller_manager.certificates import approval
 from controller_manager.certificates.approval import ApprovalController, ServingNames, questions
 from controller_manager.certificates.signing import RequestCleaner, SigningController, refusal
 from controller_manager.certificates.subjects import subject_of
-from controller_manager.views import CertificateSigningRequest
+from controller_manager.views import CertificateSigningRequest, ConfigMap
 from kubeclient.events import EventRecorder
 from kubeclient.informer import Informers
 from kubeclient.kubeconfig import KubeConfig
@@ -73,25 +73,78 @@ def test_a_node_may_ask_for_its_first_certificate_and_renew_it() -> None:
     assert asked(renewal) == ["selfnodeclient", "nodeclient"]
 
 
-@pytest.mark.parametrize(("ready", "may"), [("True", False), ("Unknown", True)])
-async def test_a_join_token_does_not_take_the_place_of_a_living_node(ready: str, may: bool) -> None:
-    caches, asked_for = Caches(), []
-    status = {"conditions": [{"type": "Ready", "status": ready}]}
-    caches.put("/api/v1/nodes", {"metadata": {"name": "n1"}, "status": status})
+AGENT = request("system:node-agent:n1", ["system:node-agents"])
+SYSTEM_MAPS = "/api/v1/namespaces/kube-system/configmaps"
 
-    def answer(review: httpx.Request) -> httpx.Response:
-        spec = json.loads(review.content)["spec"]
-        asked_for.append((spec["uid"], spec["extra"], spec["resourceAttributes"]["subresource"]))
-        return httpx.Response(201, json={"status": {"allowed": False}})
 
-    client = RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(answer))
-    controller = ApprovalController(caches.informers, client)
-    found = csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT)
-    sender = msgspec.structs.replace(found.spec, uid="7", extra={"team": ["x"]})
-    event = WatchEvent("ADDED", msgspec.json.encode(msgspec.structs.replace(found, spec=sender)))
-    caches.informers.of(approval.COLLECTION, CertificateSigningRequest).apply(event)
-    assert (await controller.sync("c", 0.0) is None) is may
-    assert asked_for == ([("7", {"team": ["x"]}, "nodeclient")] if may else [])
+def put_config_map(caches: Caches, name: str, data: dict[str, str]) -> None:
+    body = {"metadata": {"name": name, "namespace": "kube-system"}, "data": data}
+    caches.informers.of(SYSTEM_MAPS, ConfigMap, name).apply(WatchEvent("ADDED", msgspec.json.encode(body)))
+
+
+def submit(caches: Caches, found: Any, **sender: Any) -> tuple[RestClient, list[Any]]:
+    """Puts a request into the cache. Returns a client whose reviews allow everything, and the statuses written."""
+    found, written = msgspec.structs.replace(found, spec=msgspec.structs.replace(found.spec, **sender)), []
+    requests = caches.informers.of(approval.COLLECTION, CertificateSigningRequest)
+    requests.apply(WatchEvent("ADDED", msgspec.json.encode(found)))
+
+    def respond(sent: httpx.Request) -> httpx.Response:
+        if sent.method == "POST":
+            spec = json.loads(sent.content)["spec"]
+            assert (spec["uid"], spec["extra"]) == (found.spec.uid, found.spec.extra)
+            return httpx.Response(201, json={"status": {"allowed": True}})
+        if sent.method != "GET":
+            written.append(json.loads(sent.content)["status"])
+        return httpx.Response(200, json={"metadata": {}})
+
+    return RestClient(KubeConfig("http://memory"), transport=httpx.MockTransport(respond)), written
+
+
+@pytest.mark.parametrize("is_agent", [False, True])
+@pytest.mark.parametrize(
+    ("node", "username", "token_for", "approved"),
+    [
+        ("absent", "system:bootstrap:abc", "n2", True),
+        ("True", "system:bootstrap:abc", "n2", False),
+        ("Unknown", "system:bootstrap:abc", "n2", False),
+        ("without pods", "system:bootstrap:abc", "n2", False),
+        ("Unknown", "system:bootstrap:abc", "n1", True),
+        ("Unknown", "system:node:n1", "n2", True),
+        ("absent", "system:node:n1", "n2", False),
+    ],
+)
+async def test_tokens_are_for_new_nodes_and_renewals_for_existing_ones(
+    is_agent: bool, node: str, username: str, token_for: str, approved: bool
+) -> None:
+    caches = Caches()
+    if node == "without pods":
+        put_config_map(caches, "skiff-settings", {"version.n1": "1"})
+    elif node != "absent":
+        status = {"conditions": [{"type": "Ready", "status": node}]}
+        caches.put("/api/v1/nodes", {"metadata": {"name": "n1"}, "status": status})
+    body, signer = (AGENT, approval.CLIENT_SIGNER) if is_agent else (NODE, approval.KUBELET_CLIENT_SIGNER)
+    groups = [f"system:bootstrappers:skiff:node:{token_for}"]
+    client, written = submit(caches, csr(body, signer, CLIENT, username), groups=groups, uid="7", extra={"a": ["b"]})
+    await ApprovalController(caches.informers, client).sync("c", 0.0)
+    assert any(status["conditions"][0]["type"] == "Approved" for status in written) is approved
+
+
+@pytest.mark.parametrize("groups", [[], ["skiff:generation:4"], ["skiff:generation:5"]])
+async def test_a_request_that_was_approved_before_a_revocation_is_not_signed(groups: list[str]) -> None:
+    caches = Caches()
+    entry = {"kind": "user", "subject": "system:node:n1", "generation": 5}
+    put_config_map(caches, "skiff-revocations", {"entry": json.dumps(entry), "other": "invalid"})
+    approved = {"conditions": [{"type": "Approved", "status": "True"}]}
+    renewal = csr(NODE, approval.KUBELET_CLIENT_SIGNER, CLIENT, "system:node:n1", status=approved)
+    extra = {"authentication.kubernetes.io/credential-id": ["X509SHA256=ab"]}
+    client, written = submit(caches, renewal, groups=groups, extra=extra)
+    cas = {approval.KUBELET_CLIENT_SIGNER: CertificateAuthority.create("ca")}
+    await SigningController(caches.informers, client, cas, 3600).sync("c", 0.0)
+    if groups == ["skiff:generation:5"]:
+        subject = x509.load_pem_x509_certificate(base64.b64decode(written[0]["certificate"])).subject
+        assert subject.rfc4514_string() == "CN=system:node:n1,O=system:nodes,O=skiff:generation:5"
+    else:
+        assert "revoked" in written[0]["conditions"][0]["message"]
 
 
 def test_a_node_renews_the_certificate_of_its_own_agents_alone() -> None:
@@ -170,6 +223,7 @@ def test_a_request_must_be_signed_by_its_own_key() -> None:
         (csr(NODE, approval.KUBELET_CLIENT_SIGNER, SERVING), False),
         (csr(request("system:node:n1", ["system:nodes"], ["n1"]), approval.KUBELET_SERVING_SIGNER, SERVING), True),
         (csr(request("ann"), approval.CLIENT_SIGNER, CLIENT), True),
+        (csr(request("ann", ["skiff:generation:9"]), approval.CLIENT_SIGNER, CLIENT), False),
         (csr(request("ann"), approval.CLIENT_SIGNER, ["digital signature"]), False),
         (csr(request("ann"), approval.CLIENT_SIGNER, [*CLIENT, "server auth"]), False),
     ],

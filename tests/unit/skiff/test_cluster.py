@@ -255,8 +255,14 @@ def test_secrets_are_encrypted_with_a_key_that_all_masters_have(layout: Layout) 
     assert entry.resources == ("secrets",)
     assert [one.aesgcm is not None for one in entry.providers] == [True, False]
     file.unlink()
+    with pytest.raises(SettingsError, match="Secrets cannot be read without it"):
+        certificates.ensure(wanted(), layout, ManualClock(NOW))
+    (layout.pki / encryption.INDEPENDENT).unlink()  # the nodes of an older cluster all derive the same key from the CA
     assert certificates.ensure(wanted(), layout, ManualClock(NOW)) == [encryption.FILE]
-    assert file.read_bytes() == first
+    derived = file.read_bytes()
+    file.unlink()
+    certificates.ensure(wanted(), layout, ManualClock(NOW))
+    assert file.read_bytes() == derived != first
     file.write_text("changed by hand")
     assert certificates.ensure(wanted(), layout, ManualClock(NOW)) == []
 
@@ -314,7 +320,7 @@ def test_nodes_write_no_endpoint_slices() -> None:
 def test_only_the_admin_may_do_everything(layout: Layout) -> None:
     certificates.ensure(wanted(), layout, ManualClock(NOW))
     masters = [e.name for e in certificates.expiries(layout, ManualClock(NOW)) if "system:masters" in e.subject]
-    assert masters == ["admin.conf"]
+    assert masters == ["super-admin.conf"]
 
 
 def test_private_files_are_private(layout: Layout) -> None:
@@ -354,7 +360,8 @@ def test_the_recipes_account_reads_and_changes_nothing() -> None:
     account = {"kind": "ServiceAccount", "name": "default", "namespace": "kube-system"}
     granted = {b["roleRef"]["name"] for b in bindings if account in b["subjects"]}
     assert granted == {"skiff:path-reader", "view"}
-    assert not any(b["roleRef"]["name"] == "cluster-admin" for b in bindings)
+    admins = [one["name"] for b in bindings if b["roleRef"]["name"] == "cluster-admin" for one in b["subjects"]]
+    assert admins == [certificates.ADMINS]
     without = manifests.objects(wanted(classic_tokens=False), "PEM", "PEM", "https://10.0.0.1:6443")
     assert not [body for _, body in without if account in body.get("subjects", ())]
 

@@ -66,7 +66,7 @@ def test_a_clock_that_has_not_been_set_makes_no_certificates(tmp_path: Path) -> 
 
 def test_certificates_that_have_ended_are_named_and_renewed(layout: Layout) -> None:
     late = ManualClock(NOW + 400 * DAY)
-    assert wrong(layout, late.now())["certificates"].endswith(" has ended")
+    assert wrong(layout, late.now())["certificates"].endswith(" has expired")
     certificates.ensure(WANTED, layout, late)
     assert wrong(layout, late.now()) == {}
 
@@ -74,7 +74,8 @@ def test_certificates_that_have_ended_are_named_and_renewed(layout: Layout) -> N
 def test_the_end_of_an_authority_is_told_a_year_ahead(layout: Layout) -> None:
     late = ManualClock(NOW + 3400 * DAY)
     certificates.ensure(WANTED, layout, late)  # what it issues now ends with it
-    assert wrong(layout, late.now()) == {"certificates": "ca ends in 250 days"}
+    assert wrong(layout, late.now()) == {"certificates": "ca expires in 250 days"}
+    assert any("`skiff certs rotate-ca`" in one.advice for one in health.inspect_cluster(WANTED, layout, late))
 
 
 def test_what_the_host_lacks_is_named(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -94,8 +95,8 @@ async def test_a_worker_that_was_off_for_too_long_is_told_how_it_comes_back(layo
     own = layout.kubelet / "pki" / certificate_files.CLIENT
     own.parent.mkdir(parents=True)
     certificate_files.write(own, long_ago.issue("system:node:a", ("system:nodes",)))
-    assert wrong(layout, wanted=worker)["identity of this node"] == "its certificate has ended"
-    with pytest.raises(SettingsError, match="has ended while it was off; run `skiff token create` on a master"):
+    assert wrong(layout, wanted=worker)["identity of this node"] == "its certificate has expired"
+    with pytest.raises(SettingsError, match="has expired; run `skiff token create --node-name "):
         await post_start.renew_worker(worker, layout, ManualClock(NOW))
     layout.kubeconfigs.joinpath(worker_certificates.BOOTSTRAP).touch()
     layout.kubeconfigs.joinpath("kubelet.conf").unlink()

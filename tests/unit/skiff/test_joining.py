@@ -32,7 +32,7 @@ from skiff.cluster.host import preflight
 from skiff.cluster.membership import control_plane_join, token_discovery
 from skiff.cluster.membership.token_discovery import Invitation
 from skiff.cluster.phases import join
-from skiff.cluster.pki import certificates, worker_certificates
+from skiff.cluster.pki import certificates, config_maps, worker_certificates
 from skiff.cluster.pki.shared_keys import SharedKeys
 from skiff.cluster.supervisor import launch
 from tests.manual_clock import ManualClock
@@ -285,6 +285,8 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
 
     def restart_readers(_: Layout, files: tuple[str, ...]) -> list[str]:
         asyncio.get_running_loop().call_later(0.05, certificate_files.write, pem, authority.issue("system:node:w"))
+        (layout.kubeconfigs / "kubelet.conf").unlink()
+        asyncio.get_running_loop().call_later(0.06, (layout.kubeconfigs / "kubelet.conf").touch)
         return list(files)
 
     monkeypatch.setattr(join, "discover", AsyncMock())
@@ -293,7 +295,7 @@ async def test_a_worker_that_slept_until_its_certificate_had_ended_goes_on_with_
     monkeypatch.setattr(preflight, "need_tools", lambda _: None)
     wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
     assert await asyncio.to_thread(join.join_node, layout, wish, clock, print) == worker
-    assert not worker_certificates.identity_has_ended(layout, clock)
+    assert not worker_certificates.has_expired(layout, clock)
 
 
 async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_its_old_one(
@@ -306,5 +308,12 @@ async def test_a_worker_does_not_seem_to_join_a_new_cluster_at_the_address_of_it
     monkeypatch.setattr(os, "geteuid", lambda: 0)
     monkeypatch.setattr(preflight, "need_tools", lambda _: None)
     wish = join.JoinOptions(SERVER, TOKEN, invited(authority).ca_hash, None, None, "", True)
+    published = {"clusterID": "another"}
+    monkeypatch.setattr(join, "discover", AsyncMock(return_value=authority.certificate_pem))
+    monkeypatch.setattr(join, "_request_certificates", requested := AsyncMock())
+    monkeypatch.setattr(config_maps, "read", AsyncMock(return_value=published))
     with pytest.raises(SettingsError, match="--ca-hash: this host belongs to another cluster"):
         await asyncio.to_thread(join.join_node, layout, wish, clock, print)
+    published["retiredCAs"] = spki_hash((layout.pki / "ca.crt").read_bytes())  # its own cluster, after a rotation
+    await asyncio.to_thread(join.join_node, layout, wish, clock, print)
+    requested.assert_awaited_once()

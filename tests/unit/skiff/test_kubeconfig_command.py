@@ -29,3 +29,20 @@ def test_it_names_the_address_at_which_the_tools_reach_the_api(tmp_path: Path, e
     assert printed["clusters"][0]["cluster"].pop("server") == server
     del stored["clusters"][0]["cluster"]["server"]
     assert printed == stored
+
+
+@pytest.mark.parametrize(
+    "words",
+    [
+        ["--user=ann"],
+        ["--role=view"],
+        ["--user=", "--role="],
+        ["--namespace=web"],
+        ["--user=ann", "--role=view", "--namespace="],
+        ["--user=ann", "revoke"],
+        ["revoke"],
+    ],
+)
+def test_incomplete_flags_never_yield_more_permissions(tmp_path: Path, words: list[str]) -> None:
+    done = CliRunner().invoke(root, ["kubeconfig", *words, f"--state-dir={tmp_path}"])
+    assert (done.exit_code, done.stdout) == (2, "")

@@ -43,7 +43,7 @@ def test_a_second_master_issues_certificates_of_the_same_authorities(keys: Share
     second = msgspec.structs.replace(FIRST, node_name="m2", node_ip="10.0.0.2", server="https://10.0.0.2:6443")
     made = certificates.ensure(second, layout, SystemClock())
     assert {"apiserver", "etcd/peer", "admin.conf"} <= set(made)
-    assert not {"sa", *certificates.AUTHORITIES} & set(made)
+    assert not {"sa", *certificates.CAS} & set(made)
     assert certificates.is_issued_by((layout.pki / "apiserver.crt").read_bytes(), keys.files["ca.crt"].encode())
     private = [name for name in shared_keys.FILES if not name.endswith((".crt", ".pub"))]
     assert encryption.FILE in private

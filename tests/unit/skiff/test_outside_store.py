@@ -30,7 +30,7 @@ def test_they_last_as_long_as_their_authority_and_are_kept_meanwhile(tmp_path: P
     assert {days_left(file.read_bytes(), NOW) for file in made} == {3650}
     later = ManualClock(NOW + 3000 * DAY)
     assert names(external_etcd.make(tmp_path, (*MEMBERS, "10.0.1.3"), later), tmp_path) == ["10.0.1.3/server.crt"]
-    with pytest.raises(SettingsError, match=r"ca\.crt has ended; name a new folder"):
+    with pytest.raises(SettingsError, match=r"ca\.crt has expired; pass a new directory"):
         external_etcd.make(tmp_path, MEMBERS, ManualClock(NOW + 3651 * DAY))
 
 

@@ -1,0 +1,58 @@
+"""Denies revoked credentials, and terminates their watches and streams.
+
+The check runs after the cache of authenticated users, so a revocation applies as soon as this process sees it.
+"""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from typing import Any
+
+from apimachinery import errors
+from apiserver.authn.chain import TokenAuthenticator, TokenIdentity, TokenRefused
+from apiserver.ports import User
+from apiserver.storage.cache import DELETED, Change
+from kubeclient.agreements.revocations import NAME, NAMESPACE, RevocationList
+
+log = logging.getLogger(__name__)
+
+_KEY = f"{NAMESPACE}/{NAME}"
+
+
+class Revocations:
+    """The current revocation list, and the long-running requests that a new entry may terminate."""
+
+    def __init__(self) -> None:
+        self.current = RevocationList()
+        #: The sender of each long-running request, before impersonation. The server adds and removes them.
+        self.streams: dict[asyncio.Task[Any] | None, User] = {}
+
+    def on_config_map(self, change: Change) -> None:
+        """Handles a change of any ConfigMap; only the revocation list is decoded."""
+        if change.entry.key != _KEY:
+            return
+        self.current = RevocationList.parse(None if change.type == DELETED else change.entry.peek().get("data"))
+        for task, user in self.streams.items():
+            if task is not None and self.current.revokes(user):
+                log.info("terminating a request of %s, whose credential was revoked", user.name)
+                task.cancel()
+
+    def check(self, user: User) -> None:
+        """Raises StatusError 401 if the user's credential is revoked."""
+        if self.current.entries and self.current.revokes(user):
+            log.info("Unable to authenticate the request: the credential of %s was revoked", user.name)
+            raise errors.unauthorized()
+
+
+class UnrevokedTokens:
+    """Applies the revocation list to TokenReviews."""
+
+    def __init__(self, tokens: TokenAuthenticator, revocations: Revocations) -> None:
+        self._tokens = tokens
+        self._revocations = revocations
+
+    async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
+        identity = await self._tokens.authenticate_token(token, audiences)
+        if identity is not None and self._revocations.current.revokes(identity.user):
+            raise TokenRefused("the token was revoked when its node was removed")
+        return identity

@@ -1,0 +1,27 @@
+"""Denials that precede all authorizers, and that no role overrides. They are additions to upstream."""
+
+from apiserver.authn.revocation import Revocations
+from apiserver.ports import Attributes, Objects
+from kinds.resources import require
+
+_AGENT_PREFIX, _AGENTS = "system:node-agent:", "system:node-agents"
+
+
+class CredentialGuard:
+    def __init__(self, revocations: Revocations, objects: Objects) -> None:
+        self._revocations = revocations
+        self._objects = objects
+        self._nodes = require("v1", "nodes")
+
+    def denial(self, attributes: Attributes) -> str:
+        """Returns why a request is denied, or "" if the authorizers decide."""
+        user, revoked = attributes.user, self._revocations.current
+        # Kubelets and extension servers verify certificates themselves, and then send a SubjectAccessReview.
+        if revoked.entries and revoked.revokes(user):
+            return "the credential was revoked"
+        # Agents read the TLS keys of all Ingresses, so each reader must be visible in `kubectl get nodes`.
+        if attributes.resource == "secrets" and _AGENTS in user.groups:
+            name = user.name.removeprefix(_AGENT_PREFIX)
+            if self._objects.get(self._nodes, "", name) is None:
+                return f"node {name} is not registered"
+        return ""

@@ -1,0 +1,101 @@
+"""The revocation list: ConfigMap kube-system/skiff-revocations, an addition to upstream.
+
+`skiff` writes it, apiservers deny what it lists, and certificate signers read it. Each value is one `Revocation` in
+JSON. See docs/decisions/0041-revocation-and-rotation.md.
+
+All certificates of a user are revoked by raising the user's *generation*. Certificates that are issued afterwards carry
+it as the group `skiff:generation:N`; those without such a group have generation 0. No clocks are compared.
+"""
+
+import hashlib
+import logging
+import re
+from collections.abc import Iterable, Mapping
+from typing import Literal
+
+import msgspec
+
+from apimachinery.user import User
+
+log = logging.getLogger(__name__)
+
+NAMESPACE, NAME = "kube-system", "skiff-revocations"
+#: The user of admin.conf. Earlier versions put it into system:masters.
+ADMIN = "kubernetes-admin"
+#: The user of super-admin.conf. It cannot be revoked, so that no entry locks everybody out.
+SUPER_ADMIN = "kubernetes-super-admin"
+CERTIFICATE_PREFIX = "X509SHA256="
+_CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
+_NODE_UID = "authentication.kubernetes.io/node-uid"
+_GENERATION = re.compile(r"skiff:generation:([0-9]{1,19})")
+
+
+class Revocation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One entry. What it revokes depends on `kind`:
+
+    user         the client certificates of the user `subject` whose generation is below `generation`
+    certificate  the client certificate whose SHA-256 fingerprint is `subject`
+    node-uid     the ServiceAccount tokens of pods on the Node whose UID is `subject`
+    """
+
+    kind: Literal["user", "certificate", "node-uid"]
+    subject: str
+    generation: int = 0
+
+    @property
+    def key(self) -> str:
+        """The key in the ConfigMap, which cannot contain every character of a user name."""
+        return f"{self.kind}.{hashlib.sha256(self.subject.encode()).hexdigest()[:24]}"
+
+
+class RevocationList:
+    """An immutable set of entries. Of several entries for one user, the highest generation counts."""
+
+    def __init__(self, entries: Iterable[Revocation] = ()) -> None:
+        ascending = sorted(entries, key=lambda entry: entry.generation)
+        self._entries = {(entry.kind, entry.subject): entry for entry in ascending}
+        self.entries = tuple(self._entries.values())
+
+    @classmethod
+    def parse(cls, data: Mapping[str, str] | None) -> "RevocationList":
+        """Parses the ConfigMap's data. An invalid value is logged and does not affect the others."""
+        entries = []
+        for key, value in (data or {}).items():
+            try:
+                entries.append(msgspec.json.decode(value, type=Revocation))
+            except msgspec.MsgspecError as error:
+                log.error("ConfigMap %s/%s: invalid entry %s: %s", NAMESPACE, NAME, key, error)
+        return cls(entries)
+
+    def data(self) -> dict[str, str]:
+        """Returns the ConfigMap's data."""
+        return {entry.key: msgspec.json.encode(entry).decode() for entry in self.entries}
+
+    def generation(self, user_name: str) -> int:
+        """Returns the lowest generation that is valid for a user."""
+        entry = self._entries.get(("user", user_name))
+        return entry.generation if entry is not None else 0
+
+    def groups_for(self, user_name: str) -> tuple[str, ...]:
+        """Returns the groups to add to a new certificate of a user; none if the user was never revoked."""
+        generation = self.generation(user_name)
+        return (f"skiff:generation:{generation}",) if generation else ()
+
+    def revokes_certificate(self, user_name: str, generation: int, fingerprint: str) -> bool:
+        if user_name == SUPER_ADMIN:
+            return False
+        return generation < self.generation(user_name) or ("certificate", fingerprint) in self._entries
+
+    def revokes(self, user: User) -> bool:
+        """Returns whether the credential with which `user` authenticated is revoked."""
+        for credential in user.extra.get(_CREDENTIAL_ID, ()):
+            if credential.startswith(CERTIFICATE_PREFIX):
+                generations = [int(found[1]) for found in map(_GENERATION.fullmatch, user.groups) if found]
+                fingerprint = credential.removeprefix(CERTIFICATE_PREFIX)
+                return self.revokes_certificate(user.name, max(generations, default=0), fingerprint)
+        return any(("node-uid", uid) in self._entries for uid in user.extra.get(_NODE_UID, ()))
+
+
+def is_generation(group: str) -> bool:
+    """Returns whether a group states a generation, which only the issuer of a certificate may choose."""
+    return _GENERATION.fullmatch(group) is not None

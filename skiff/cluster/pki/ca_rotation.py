@@ -1,0 +1,107 @@
+"""The keys and certificates of a CA rotation, and the files of a node in each phase.
+
+A `.crt` file of a CA is a bundle. Its first certificate belongs to the `.key` file; all are trusted. The same holds for
+`sa.pub` and `sa.key`. A rotation takes each bundle through [old], [old, new], [new, old] and [new].
+"""
+
+from collections.abc import Mapping
+from pathlib import Path
+
+import msgspec
+
+from component_base import jwt
+from component_base.clock import Clock
+from component_base.pki import CA_DAYS, CertificateAuthority, days_left, signing_key_pair, spki_hash
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.pki import certificates, encryption, transaction
+from skiff.cluster.pki.certificates import CAS, CROSS_CERTIFICATES, pem_blocks
+from skiff.cluster.pki.rotation_record import Phase
+
+#: Below `pki`: the public-key hashes of replaced CAs and the IDs of replaced ServiceAccount keys.
+RETIRED = "retired.json"
+#: Below `pki`: the public-key hash of a cluster CA that had expired, and with it the certificates of all workers.
+EXTENDED = "ca.extended"
+#: Below `pki`: exists from the extension of an expired CA until the node has started with it.
+RESTART_NEEDED = "ca.restart-needed"
+#: For how long an expired CA becomes valid again. More than RENEW_DAYS, or every start would reissue all certificates.
+EXTENSION_DAYS = 90
+#: A process that has read the CA once keeps working through this many rotations.
+MAX_CROSS_CERTIFICATES = 3
+
+
+def generate(settings: ClusterSettings, layout: Layout, clock: Clock) -> dict[str, bytes]:
+    """Returns new CAs and a new ServiceAccount key, by file name below `pki`. Writes nothing."""
+    keys: dict[str, bytes] = {}
+    keys["sa.key"], keys["sa.pub"] = signing_key_pair()
+    for name, common_name in CAS.items():
+        if name == "etcd/ca" and settings.etcd_servers:
+            continue  # an external etcd may trust it, and only its owner can change that
+        # Clients look issuers up by name, so two CAs in one bundle need different names.
+        new = CertificateAuthority.create(f"{common_name}@{int(clock.now())}", clock=clock)
+        keys[f"{name}.crt"], keys[f"{name}.key"] = new.certificate_pem, new.pair().key
+        if name == "ca":
+            cross = certificates.load_ca(layout.pki, name, clock).sign_ca(new.certificate, CA_DAYS)
+            chain = [cross, *certificates.cross_certificates(layout.pki, clock)]
+            keys[CROSS_CERTIFICATES] = b"".join(chain[:MAX_CROSS_CERTIFICATES])
+    replaced = retired(layout) | {key.key_id for key in jwt.load_public_keys(layout.pki / "sa.pub")}
+    for name in keys:
+        if name.endswith(".crt"):
+            replaced.update(map(spki_hash, pem_blocks((layout.pki / name).read_bytes())))
+    return keys | {RETIRED: msgspec.json.encode(sorted(replaced)), encryption.INDEPENDENT: b""}
+
+
+def bundle(current: bytes, new: bytes, phase: Phase) -> bytes:
+    """Returns a bundle as it must be in `phase`."""
+    old = b"".join(block for block in pem_blocks(current) if block != new)
+    if phase is Phase.TRUST:
+        return old + new
+    return new if phase is Phase.RETIRE else new + old
+
+
+def control_plane_files(layout: Layout, keys: Mapping[str, bytes], phase: Phase) -> dict[Path, bytes]:
+    """Returns the files that a control-plane node writes in `phase`. `keys` is the result of `generate`."""
+    files = {}
+    for name, content in keys.items():
+        path = layout.pki / name
+        if path.suffix in (".crt", ".pub"):
+            files[path] = bundle(path.read_bytes(), content, phase)
+        elif phase is not Phase.TRUST:
+            files[path] = content
+    return files
+
+
+def retired(layout: Layout) -> set[str]:
+    """Returns the contents of RETIRED. Raises SettingsError if the file is corrupt."""
+    try:
+        return msgspec.json.decode((layout.pki / RETIRED).read_bytes(), type=set[str])
+    except FileNotFoundError:
+        return set()
+    except msgspec.MsgspecError as error:
+        raise SettingsError(f"{layout.pki / RETIRED} is corrupt; restore it from a backup, or delete it") from error
+
+
+def extend_expired(layout: Layout, clock: Clock) -> list[str]:
+    """Signs each expired CA certificate again with its own key, and returns the names of these CAs.
+
+    Name and key stay the same, so control-plane nodes that do this independently trust each other again. The cluster
+    can then start, and rotate as usual.
+    """
+    files, names = {}, []
+    with transaction.locked(layout):
+        for name in CAS:
+            ca, path = certificates.load_ca(layout.pki, name, clock), layout.pki / f"{name}.crt"
+            if days_left(ca.certificate_pem, clock.now()) > 0:
+                continue
+            names.append(name)
+            files[path] = b"".join([ca.sign_ca(ca.certificate, EXTENSION_DAYS), *pem_blocks(path.read_bytes())[1:]])
+            if name == "ca":
+                files[layout.pki / EXTENDED] = spki_hash(ca.certificate_pem).encode()
+        if files:
+            transaction.commit(layout, files | {layout.pki / RESTART_NEEDED: b""})
+    return names
+
+
+def had_expired(layout: Layout) -> bool:
+    """Returns whether the current cluster CA is only valid because of `extend_expired`."""
+    marker = layout.pki / EXTENDED
+    return marker.exists() and marker.read_text() == spki_hash((layout.pki / "ca.crt").read_bytes())

@@ -1,0 +1,38 @@
+"""Reads and updates the ConfigMaps in kube-system that record credentials."""
+
+from collections.abc import Callable
+
+from apimachinery.errors import tolerate
+from kubeclient.rest import RestClient
+from skiff.cluster.addons.manifests import config_map
+from skiff.cluster.config.settings import SettingsError
+
+COLLECTION = "/api/v1/namespaces/kube-system/configmaps"
+#: The current step of a key rotation, and the progress that control-plane nodes report.
+ROTATION, ROTATION_STATUS = "skiff-key-rotation", "skiff-key-rotation-status"
+_ATTEMPTS = 20
+
+
+async def read(client: RestClient, name: str) -> dict[str, str]:
+    """Returns the data; empty if the ConfigMap does not exist."""
+    return dict((await client.find(f"{COLLECTION}/{name}") or {}).get("data") or {})
+
+
+async def update(client: RestClient, name: str, change: Callable[[dict[str, str]], dict[str, str]]) -> dict[str, str]:
+    """Replaces the data by `change(data)`, retrying after conflicts, and returns the result.
+
+    Writes nothing if the data are unchanged. Raises StatusError, a transport error or SettingsError.
+    """
+    for _ in range(_ATTEMPTS):
+        current = await client.find(f"{COLLECTION}/{name}")
+        before = (current or {}).get("data") or {}
+        after = change(dict(before))
+        if after == before:
+            return after
+        with tolerate(409):
+            if current is None:
+                await client.create(COLLECTION, config_map(name, after))
+            else:
+                await client.replace(f"{COLLECTION}/{name}", {**current, "data": after})
+            return after
+    raise SettingsError(f"ConfigMap kube-system/{name} keeps changing; run this command again")

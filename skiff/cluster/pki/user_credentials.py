@@ -1,0 +1,135 @@
+"""Issues, lists and revokes the kubeconfigs of `skiff kubeconfig --user`.
+
+Each has its own certificate and group, and the role is bound to that group: two kubeconfigs of one user do not share
+permissions. They are recorded in kube-system, where the administrator of a namespace cannot hide them.
+"""
+
+import hashlib
+import secrets
+import ssl
+
+import msgspec
+
+from apimachinery.errors import tolerate
+from apimachinery.names import dns1123_label
+from component_base.clock import Clock
+from component_base.pki import KeyPair, spki_hash
+from kubeclient import certificate_files
+from kubeclient.agreements.revocations import ADMIN, SUPER_ADMIN, RevocationList
+from kubeclient.rest import RestClient
+from skiff.cluster.addons.manifests import KUBELET_CLIENT, MANAGED_BY
+from skiff.cluster.config.settings import Layout, SettingsError
+from skiff.cluster.pki import certificates, config_maps, revocation, transaction
+
+RECORDS = "skiff-kubeconfigs"
+_RBAC = "rbac.authorization.k8s.io"
+#: The limit of a certificate's common name (RFC 5280).
+_MAX_NAME_BYTES = 64
+
+
+class IssuedKubeconfig(msgspec.Struct, frozen=True, kw_only=True):
+    id: str
+    user: str
+    role: str
+    #: Empty: the role applies to the whole cluster.
+    namespace: str
+    #: Seconds since the epoch.
+    expires: float
+    fingerprint: str
+    generation: int
+    #: The public-key hash of the CA that signed it.
+    issuer: str
+
+    def status(self, revoked: RevocationList, ca_bundle: bytes, now: float) -> str:
+        if revoked.revokes_certificate(self.user, self.generation, self.fingerprint):
+            return "Revoked"
+        if self.issuer not in map(spki_hash, certificates.pem_blocks(ca_bundle)):
+            return "CARotated"
+        return "Expired" if now > self.expires else "Active"
+
+
+def check_user(name: str) -> None:
+    """Raises SettingsError unless a person's certificate can have this name."""
+    if not 0 < len(name.encode(errors="replace")) <= _MAX_NAME_BYTES or not name.isprintable() or name != name.strip():
+        raise SettingsError(f"--user: {name!r} is not a name of 1 to {_MAX_NAME_BYTES} printable characters")
+    if name.startswith("system:") or name in (ADMIN, SUPER_ADMIN, KUBELET_CLIENT):
+        raise SettingsError(f"--user: {name} is reserved for the cluster itself; choose another name")
+
+
+async def issue(
+    client: RestClient, layout: Layout, user: str, role: str, namespace: str, seconds: float, clock: Clock
+) -> tuple[IssuedKubeconfig, KeyPair]:
+    """Issues a certificate that is valid for `seconds`, and binds `role` to it. Raises SettingsError, StatusError."""
+    check_user(user)
+    role_kind = await _role_kind(client, role, namespace)
+    revoked = await revocation.synchronize(client, layout)
+    identifier = secrets.token_hex(5)
+    group = _group(identifier)
+    with transaction.locked(layout):
+        ca = certificates.load_ca(layout.pki, "ca", clock)
+    pair = ca.issue(user, (group, *revoked.groups_for(user)), days=seconds / 86400)
+    issued = IssuedKubeconfig(
+        id=identifier,
+        user=user,
+        role=role,
+        namespace=namespace,
+        expires=certificate_files.end(pair.certificate),
+        fingerprint=hashlib.sha256(ssl.PEM_cert_to_DER_cert(pair.certificate.decode())).hexdigest(),
+        generation=revoked.generation(user),
+        issuer=spki_hash(ca.certificate_pem),
+    )
+    expired = {one.id: one for one in await records(client) if one.expires < clock.now()}
+    for one in expired.values():
+        await unbind(client, one)
+
+    def record(data: dict[str, str]) -> dict[str, str]:
+        kept = {key: value for key, value in data.items() if key not in expired}
+        return kept | {identifier: msgspec.json.encode(issued).decode()}
+
+    await config_maps.update(client, RECORDS, record)
+    binding = {
+        "metadata": {"name": group, "labels": {MANAGED_BY: "skiff"}, "annotations": {"skiff.dev/user": user}},
+        "roleRef": {"apiGroup": _RBAC, "kind": role_kind, "name": role},
+        "subjects": [{"apiGroup": _RBAC, "kind": "Group", "name": group}],
+    }
+    await client.create(_bindings(namespace), binding)
+    return issued, pair
+
+
+async def records(client: RestClient) -> list[IssuedKubeconfig]:
+    """Returns the issued kubeconfigs, sorted by user. Expired ones are dropped when the next one is issued."""
+    found = []
+    for key, value in (await config_maps.read(client, RECORDS)).items():
+        try:
+            found.append(msgspec.json.decode(value, type=IssuedKubeconfig))
+        except msgspec.MsgspecError as error:
+            raise SettingsError(f"ConfigMap kube-system/{RECORDS}: {key} is invalid ({error}); remove it") from error
+    return sorted(found, key=lambda one: (one.user, one.expires))
+
+
+async def unbind(client: RestClient, issued: IssuedKubeconfig) -> None:
+    """Deletes the binding of a kubeconfig that is no longer valid."""
+    with tolerate(404):
+        await client.delete(f"{_bindings(issued.namespace)}/{_group(issued.id)}")
+
+
+async def _role_kind(client: RestClient, role: str, namespace: str) -> str:
+    """Returns ClusterRole or, if only the namespace has a role of this name, Role."""
+    if namespace and (dns1123_label(namespace) or await client.find(f"/api/v1/namespaces/{namespace}") is None):
+        raise SettingsError(f"--namespace: there is no namespace {namespace!r}; create it first")
+    collections = {"ClusterRole": "clusterroles"}
+    if namespace:
+        collections["Role"] = f"namespaces/{namespace}/roles"
+    for kind, collection in collections.items():
+        roles = (await client.get(f"/apis/{_RBAC}/v1/{collection}"))["items"]
+        if any(one["metadata"]["name"] == role for one in roles):
+            return kind
+    raise SettingsError(f"--role: there is no {' or '.join(collections)} {role!r}; try view, edit or admin")
+
+
+def _group(identifier: str) -> str:
+    return f"skiff:kubeconfig:{identifier}"
+
+
+def _bindings(namespace: str) -> str:
+    return f"/apis/{_RBAC}/v1/" + (f"namespaces/{namespace}/rolebindings" if namespace else "clusterrolebindings")

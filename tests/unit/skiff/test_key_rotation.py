@@ -1,0 +1,192 @@
+"""The files, messages and order of a key rotation."""
+
+from __future__ import annotations
+
+import itertools
+import ssl
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from apiserver.encryption import configuration, providers
+from component_base import jwt, pki
+from component_base.clock import SystemClock
+from skiff.cluster.config import user_kubeconfig
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.pki import ca_rotation, certificates, encryption, rotation_record, shared_keys, transaction
+from skiff.cluster.pki.rotation_record import Phase, Progress, Rotation, next_nodes
+from tests.expired_pki import expire
+from tests.manual_clock import ManualClock
+
+SETTINGS = ClusterSettings(node_name="a", node_ip="10.0.0.1", server="https://10.0.0.1:6443")
+CLOCK = SystemClock()
+PHASES = (Phase.TRUST, Phase.SWITCH, Phase.REISSUE, Phase.RETIRE)
+
+
+@pytest.fixture
+def first(tmp_path: Path) -> Layout:
+    layout = Layout.of(tmp_path / "first")
+    certificates.ensure(SETTINGS, layout, CLOCK)
+    return layout
+
+
+def joined(first: Layout, name: str) -> Layout:
+    layout = Layout.of(first.state.parent / name)
+    shared_keys.write_files(layout, shared_keys.SharedKeys(files=shared_keys.read_files(first), apiserver_port=1))
+    certificates.ensure(SETTINGS, layout, CLOCK)
+    return layout
+
+
+def apply(layout: Layout, keys: dict[str, bytes], phase: Phase) -> None:
+    with transaction.locked(layout):
+        transaction.commit(layout, ca_rotation.control_plane_files(layout, keys, phase))
+    certificates.ensure(SETTINGS, layout, CLOCK)
+
+
+def trusts(client: Layout, server: Layout, ca: str = "etcd/ca", certificate: str = "etcd/peer") -> bool:
+    """Returns whether a TLS handshake succeeds."""
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    serving.load_cert_chain(server.pki / f"{certificate}.crt", server.pki / f"{certificate}.key")
+    verifying = ssl.create_default_context(cafile=client.pki / f"{ca}.crt")
+    verifying.verify_flags |= ssl.VERIFY_X509_STRICT
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    near, far = verifying.wrap_bio(down, up, server_hostname="localhost"), serving.wrap_bio(up, down, server_side=True)
+    try:
+        for end in (near, far):
+            with suppress(ssl.SSLWantReadError):
+                end.do_handshake()
+        near.do_handshake()
+    except ssl.SSLCertVerificationError:
+        return False
+    return True
+
+
+def accepts_token(verifier: Layout, signer: Layout) -> bool:
+    token = jwt.parse(jwt.sign({}, jwt.load_private_key(signer.pki / "sa.key")))
+    assert token is not None
+    return jwt.verified(token, jwt.load_public_keys(verifier.pki / "sa.pub"))
+
+
+def test_nodes_trust_each_other_after_every_step_and_a_removed_one_is_left_out(first: Layout) -> None:
+    second, removed = joined(first, "second"), joined(first, "removed")
+    keys = ca_rotation.generate(SETTINGS, first, CLOCK)
+    for phase, node in itertools.product(PHASES, (first, second)):
+        apply(node, keys, phase)
+        for one, other in ((first, second), (second, first)):
+            assert trusts(one, other)
+            assert accepts_token(one, other)
+    assert not trusts(first, removed)
+    assert not trusts(first, removed, "ca", "apiserver")
+    assert not accepts_token(first, removed)
+    forged = rotation_record.sign(Rotation(id="1", kind="ca"), removed)
+    assert rotation_record.verify(forged, Rotation, removed) is not None
+    assert rotation_record.verify(forged, Rotation, first) is None
+
+
+def test_a_pod_with_the_first_ca_verifies_apiservers_after_two_rotations(first: Layout, tmp_path: Path) -> None:
+    pod, context = joined(first, "pod"), tmp_path / "config"
+    context.write_bytes(first.admin_kubeconfig.read_bytes())
+    for age in (20, 10):
+        keys = ca_rotation.generate(SETTINGS, first, ManualClock(CLOCK.now() - age))
+        for phase in PHASES:
+            apply(first, keys, phase)
+            user_kubeconfig.renew({"KUBECONFIG": str(context)}, user_kubeconfig.read(first.admin_kubeconfig))
+    assert trusts(pod, first, "ca", "apiserver")
+    assert trusts(pod, joined(first, "later"), "ca", "apiserver")
+    assert user_kubeconfig.read(context) == user_kubeconfig.read(first.admin_kubeconfig)
+
+
+def test_a_crash_between_a_ca_certificate_and_its_key_is_repaired(
+    first: Layout, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    keys = ca_rotation.generate(SETTINGS, first, CLOCK)
+
+    def write(path: Path, content: bytes, mode: int) -> None:
+        if path.name == "ca.key":
+            raise KeyboardInterrupt
+        pki.write_file(path, content, mode)
+
+    with monkeypatch.context() as patched:
+        patched.setattr(transaction, "write_file", write)
+        with pytest.raises(KeyboardInterrupt):
+            apply(first, keys, Phase.SWITCH)
+    certificates.ensure(SETTINGS, first, CLOCK)
+    assert (first.pki / "ca.key").read_bytes() == keys["ca.key"]
+    assert trusts(first, first, "ca", "apiserver")
+
+
+def test_nodes_with_expired_cas_recover_without_talking_to_each_other(first: Layout) -> None:
+    second = joined(first, "second")
+    assert ca_rotation.extend_expired(first, CLOCK) == []
+    for node in (first, second):
+        expire(node)
+        with pytest.raises(SettingsError, match=r"has expired .* `skiff certs rotate-ca`"):
+            certificates.ensure(SETTINGS, node, CLOCK)
+        assert ca_rotation.extend_expired(node, CLOCK) == list(certificates.CAS)
+        certificates.ensure(SETTINGS, node, CLOCK)
+    assert trusts(first, second)
+    assert ca_rotation.had_expired(first)
+    apply(first, ca_rotation.generate(SETTINGS, first, CLOCK), Phase.RETIRE)
+    assert not ca_rotation.had_expired(first)
+
+
+def test_only_the_recipient_decrypts_new_keys() -> None:
+    own, other = rotation_record.new_private_key(), rotation_record.new_private_key()
+    sealed = rotation_record.seal({"ca.key": b"new"}, rotation_record.public_key(own))
+    assert rotation_record.unseal(sealed, own) == {"ca.key": b"new"}
+    for content, key in ((sealed, other), (b"", own), (sealed, b"")):
+        with pytest.raises(SettingsError, match="not encrypted for this node"):
+            rotation_record.unseal(content, key)
+
+
+def test_control_plane_nodes_restart_one_by_one_and_workers_in_batches() -> None:
+    rotation = Rotation(id="new", kind="ca", phase=Phase.TRUST, skipped=("z",))
+    progress, order = {"a": Progress(id="earlier", finished=Phase.RETIRE)}, []
+    while active := next_nodes(rotation, ["a", "b"], list("vwxyz"), progress):
+        order.append("".join(active))
+        rotation = replace(rotation, active=active)
+        progress[active[0]] = Progress(id="new", finished=Phase.TRUST)
+    assert order == ["a", "b", "vw", "w", "xy", "y"]
+
+
+def test_a_new_encryption_key_is_readable_before_it_is_used_and_old_data_stay_readable(first: Layout) -> None:
+    def loaded() -> providers.Providers:
+        parsed = configuration.parse((first.pki / encryption.FILE).read_bytes())
+        found = providers.build(parsed, lambda _: providers.Identity()).of("", "secrets")
+        assert found is not None
+        return found
+
+    stages = [loaded()]
+    for primary in (False, True):
+        transaction.commit(first, encryption.with_key(first, "new", b"k" * 32, primary))
+        stages.append(loaded())
+    before, trusting, switched = stages
+    for reader, writer in ((before, trusting), (trusting, switched), (switched, before)):
+        assert reader.open(writer.seal(b"secret", b"key"), b"key")[0] == b"secret"
+    assert switched.seal(b"secret", b"key").startswith(b"k8s:enc:aesgcm:v1:new:")
+
+
+@pytest.mark.parametrize(
+    "content", ["resources: [{resources: [secrets], providers: [{kms: {}}]}]", "resources: []", "{"]
+)
+def test_keys_that_are_kept_elsewhere_are_not_rotated(first: Layout, content: str) -> None:
+    with pytest.raises(SettingsError, match="rotate them there"):
+        encryption.check_rotatable(replace(SETTINGS, extra_config={encryption.FLAG: "/own.yaml"}), first)
+    (first.pki / encryption.FILE).write_text(content)
+    with pytest.raises(SettingsError, match=encryption.FILE):
+        encryption.check_rotatable(SETTINGS, first)
+
+
+def test_an_earlier_admin_kubeconfig_stays_in_system_masters_until_its_binding_exists(first: Layout) -> None:
+    def subject() -> str:
+        return next(one.subject for one in certificates.expiries(first, CLOCK) if one.name == "admin.conf")
+
+    ca = certificates.load_ca(first.pki, "ca", CLOCK)
+    earlier = ca.issue("kubernetes-admin", ["system:masters"])
+    first.admin_kubeconfig.write_bytes(certificates.kubeconfig(SETTINGS.server, ca.certificate_pem, earlier))
+    certificates.ensure(SETTINGS, first, CLOCK, renew=True)
+    assert subject() == "CN=kubernetes-admin,O=system:masters"
+    certificates.demote_admin(SETTINGS, first, CLOCK)
+    assert subject() == "CN=kubernetes-admin,O=kubeadm:cluster-admins"

@@ -1,7 +1,7 @@
 """Creates, runs and removes a cluster on this host: settings, certificates, processes, add-ons.
 
-Start with `config/plan.py` (which processes, with which flags, in which order)
-and `supervisor/daemon.py` (keeps them running).
+Start with `config/plan.py` (the components, their flags and their order), `supervisor/daemon.py` (keeps them running)
+and the lists of phases at the end of `phases/startup.py`, `phases/join.py` and `phases/teardown.py`.
 """
 
 from skiff import packages  # noqa: F401 - finds those that stand beside this one in a wheel

@@ -190,7 +190,7 @@ async def begin_shutdown(layout: Layout, clock: Clock) -> None:
 
 def is_shutting_down(layout: Layout) -> bool:
     current = status.read(layout.status)
-    return current is not None and current.shutting_down
+    return current is not None and current.shutting_down and _is_supervisor(current.supervisor_pid, layout)
 
 
 async def stop_supervisor(layout: Layout) -> None:

@@ -23,7 +23,8 @@ def remove(layout: Layout) -> list[Path]:
     for directory, patterns in _own_entries(layout).items():
         for pattern in patterns:
             for entry in list(directory.glob(pattern)):
-                kept += _remove(entry, points)
+                if not entry.match("pvc-*_*"):  # local-path-provisioner's, as on a disk that k3s has used
+                    kept += _remove(entry, points)
     for part in (*layout.parts, layout.node_state):
         kept += _remove(part, points)
     return sorted(set(kept))
@@ -32,7 +33,7 @@ def remove(layout: Layout) -> list[Path]:
 def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:
     """Returns skiff's entries in the directories that may be a disk of their own, which may hold other data, too."""
     entries: dict[Path, tuple[str, ...]] = {
-        layout.etcd: ("member", "member.replaced-*"),
+        layout.etcd: ("member", "member.replaced-*", "lock"),
         layout.containerd_root: ("io.containerd.*", "tmpmounts"),
         layout.kubelet: (
             "pods",

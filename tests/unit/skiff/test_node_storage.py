@@ -162,7 +162,7 @@ def test_unmounting_a_volume_does_not_propagate_to_the_owners_mounts(
 @pytest.mark.root
 @pytest.mark.parametrize("where", ["etcd", "kubelet", VOLUMES, f"{VOLUMES}/pvc-1/nas", "kubelet/pods/uid/nas", "log/x"])
 def test_delete_does_not_cross_into_other_data(layout: Layout, tmp_path: Path, bind: Bind, where: str) -> None:
-    photo = touch(tmp_path / "disk/photos/1.jpg")
+    photo = touch(tmp_path / "disk/pvc-2_default_photos/1.jpg")
     for entry in list((layout.state / where).glob("*")):
         shutil.move(entry, tmp_path / "disk")
     bind(tmp_path / "disk", layout.state / where)

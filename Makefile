@@ -181,7 +181,10 @@ lab-down:             ## remove the lab with its data
 test-lab: setup       ## a lab as a test: LAB=workers loses a worker, LAB=full a master; HOSTS=namespaces moves all to other addresses (2 to 8 minutes)
 	HOSTS=$(HOSTS) SKIFF_TEST_LAB=$(LAB) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_lab.py
 
-.PHONY: test-streams
+.PHONY: test-streams test-unreliable-storage
+test-unreliable-storage: .venv/.ready  ## pods on a NAS that stops responding, and on a directory that disappears (root, two minutes)
+	SKIFF_TEST_UNRELIABLE_STORAGE=1 $(PYTEST) -q -o faulthandler_timeout=0 tests/e2e/test_unreliable_storage.py
+
 test-streams: .venv/.ready        ## checksums of 300 MB through exec, attach, cp, port-forward and proxy, with stalled readers and killed components; KUBECTL=binary (root, ten minutes)
 	SKIFF_TEST_STREAMS=1 KUBECTL=$(KUBECTL) $(PYTEST) -v -o faulthandler_timeout=0 tests/e2e/test_streams.py
 

@@ -6,6 +6,7 @@ import os
 import struct
 
 MS_RDONLY, MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_REMOUNT, MS_BIND, MS_REC = 1, 2, 4, 8, 32, 4096, 16384
+MS_PRIVATE, MS_SLAVE, MS_SHARED = 1 << 18, 1 << 19, 1 << 20
 MNT_DETACH = 2
 _MS_SLAVE, _CLONE_NEWNS = 1 << 19, 0x20000
 #: Numbers of system calls, the same on all processors, and their flags.

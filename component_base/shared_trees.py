@@ -10,6 +10,7 @@ import errno
 import os
 import stat
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 _BLOCK = 512
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
@@ -76,10 +77,11 @@ def open_own(path: str | os.PathLike[str], own: int, flags: int, mode: int = 0o6
 def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int, str]]:
     """Yields everything below the folder `root` as (descriptor of the parent, name), a folder after its contents.
 
-    The descriptor is valid until the next step. Links are yielded but not followed, and so are mounts of
-    other disks, unless `through_mounts`. Raises MovedAway.
+    The descriptor is valid until the next step. Links are yielded but not followed. Unless `through_mounts`, mounted
+    directories are skipped without a call to their filesystem, bind mounts of the same one too. Raises MovedAway.
     """
-    here, disk = os.open(".", _FOLDER, dir_fd=root), None if through_mounts else os.fstat(root).st_dev
+    mount = None if through_mounts else _mount_id(root)
+    here = os.open(".", _FOLDER, dir_fd=root)
     #: For each folder on the way down: its identity, the name at which we go on, and the subfolders still to visit.
     above: list[tuple[tuple[int, int], str, list[str]]] = []
     try:
@@ -90,9 +92,11 @@ def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int
             others = []
             if folders:
                 name = folders.pop()
-                below = _folder(here, name, disk)
+                try:
+                    below = _open_directory(here, name, mount)
+                except (FileNotFoundError, NotADirectoryError):  # it was a directory only a moment ago
+                    below, others = None, [name]
                 if below is None:
-                    others = [name]
                     continue
                 above.append((_identity(here), name, folders))
                 os.close(here)
@@ -121,18 +125,35 @@ def _content(folder: int) -> tuple[list[str], list[str]]:
     return others, folders
 
 
-def _folder(parent: int, name: str, disk: int | None) -> int | None:
-    """None if it is on another disk, or was a folder only a moment ago."""
+def _open_directory(parent: int | None, name: str | os.PathLike[str], mount: int | None) -> int | None:
+    """Opens a directory for reading, or returns None if `mount` is given and the directory is on another one."""
+    handle = os.open(name, _FOLDER | os.O_PATH, dir_fd=parent)
     try:
-        found = os.open(name, _FOLDER, dir_fd=parent)
-    except OSError as error:
-        if error.errno in (errno.ENOENT, errno.ENOTDIR, errno.ELOOP):
-            return None
-        raise
-    if disk in (None, os.fstat(found).st_dev):
-        return found
-    os.close(found)
-    return None
+        return os.open(".", _FOLDER, dir_fd=handle) if mount in (None, _mount_id(handle)) else None
+    finally:
+        os.close(handle)
+
+
+def _mount_id(descriptor: int) -> int:
+    """Unlike st_dev, this tells bind mounts apart and needs no response of the filesystem; see proc_pid_fdinfo(5)."""
+    with open(f"/proc/self/fdinfo/{descriptor}", "rb", buffering=0) as info:
+        return int(info.read().partition(b"mnt_id:")[2].split()[0])
+
+
+def _mount_id_at(path: str | os.PathLike[str]) -> int:
+    handle = os.open(path, os.O_PATH | os.O_CLOEXEC)
+    try:
+        return _mount_id(handle)
+    finally:
+        os.close(handle)
+
+
+def is_mount_point(path: str | os.PathLike[str]) -> bool:
+    """Returns whether something is mounted at `path`, without a call to the mounted filesystem."""
+    try:
+        return _mount_id_at(path) != _mount_id_at(Path(path).parent)
+    except FileNotFoundError:
+        return False
 
 
 def _identity(descriptor: int) -> tuple[int, int]:
@@ -168,9 +189,11 @@ def disk_usage(path: str | os.PathLike[str]) -> tuple[int, int]:
 
 
 def remove_tree(path: str | os.PathLike[str]) -> None:
-    """Removes a folder with its contents, but nothing of other disks. Check afterwards whether it is gone."""
+    """Removes a directory tree, but nothing that is mounted in or on it. Check afterwards whether it is gone."""
     with contextlib.suppress(OSError):
-        root = os.open(path, _FOLDER)
+        root = _open_directory(None, path, _mount_id_at(Path(path).parent))
+        if root is None:
+            return
         try:
             for parent, name in deepest_first(root):
                 with contextlib.suppress(OSError):

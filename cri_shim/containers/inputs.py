@@ -6,6 +6,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from component_base import mount_table
+from component_base.isolated_io import isolated
 from cri_shim.backend import NewContainer
 from cri_shim.containers import devices
 from cri_shim.containers.devices import edits_for
@@ -64,7 +65,7 @@ async def container_inputs(
     context = config.linux.security_context
     pod = sandbox.pod_config()
     own = sandbox_files.binds(core.settings, sandbox.id, pod, readonly=context.readonly_rootfs)
-    await asyncio.to_thread(check_mounts, config.mounts)
+    await isolated(sandbox.id, check_mounts, config.mounts)
     return ContainerInputs(
         container_id=container_id,
         sandbox=sandbox,
@@ -76,7 +77,7 @@ async def container_inputs(
         host_name=os.uname().nodename,
         binds=[*own, *volumes],
         image_mounts=images or {},
-        devices=await asyncio.to_thread(devices.requested, list(config.devices)),
+        devices=await isolated(sandbox.id, devices.requested, list(config.devices)),
         device_edits=await asyncio.to_thread(edits_for, [one.name for one in config.CDI_devices])
         if config.CDI_devices
         else [],

@@ -1,10 +1,10 @@
 """A sandbox's files on the host: the hostname, hosts and resolv.conf of its containers, and its shared memory."""
 
 import os
-import shutil
 from pathlib import Path
 
 from component_base.mounting import MS_NODEV, MS_NOEXEC, MS_NOSUID, mount, unmount
+from component_base.shared_trees import remove_tree
 from cri_shim.oci.oci_spec import BindMount
 from cri_shim.settings import ShimSettings
 from skiff_pb.cri import runtime_pb2 as cri
@@ -47,12 +47,12 @@ def release(settings: ShimSettings, sandbox_id: str) -> None:
     if os.path.isdir(state):
         for name in os.listdir(state):
             unmount(os.path.join(state, name))
-    shutil.rmtree(settings.sandbox_state(sandbox_id), ignore_errors=True)
+    remove_tree(settings.sandbox_state(sandbox_id))
 
 
 def remove(settings: ShimSettings, sandbox_id: str) -> None:
     release(settings, sandbox_id)
-    shutil.rmtree(settings.sandbox_root(sandbox_id), ignore_errors=True)
+    remove_tree(settings.sandbox_root(sandbox_id))
 
 
 def binds(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig, *, readonly: bool) -> list[BindMount]:

@@ -14,7 +14,7 @@ declare -A package_of=(
 if grep -qs Y /sys/module/apparmor/parameters/enabled; then package_of[apparmor_parser]=apparmor; fi
 declare -A only_tests=(
   [etcdctl]=etcd-client [etcd]=etcd-server [docker-registry]=docker-registry [curl]=curl [mkfs.ext4]=e2fsprogs
-  [mkfs.xfs]=xfsprogs [openssl]=openssl [buildah]=buildah [dbus-daemon]=dbus-daemon [catatonit]=catatonit
+  [mkfs.xfs]=xfsprogs [openssl]=openssl [buildah]=buildah [dbus-daemon]=dbus-daemon [bindfs]=bindfs [catatonit]=catatonit
   [restic]=restic
 )
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 
 from apimachinery.quantity import BINARY_SI, ZERO, Quantity
-from component_base.shared_trees import disk_usage
+from component_base.shared_trees import disk_usage, is_mount_point
 from kubelet.containers.amounts import whole
 from kubelet.containers.config import log_directory
 from kubelet.containers.resources import is_critical, pod_total
@@ -183,7 +183,8 @@ def measure(pod: Pod, pod_folder: Path, pod_logs: Path, layers: Iterable[tuple[s
     """`layers`: the writable layer of each container as (name, bytes, inodes). Blocks."""
     own = pod_folder / "volumes" / "kubernetes.io~empty-dir"
     on_disk = [v.name for v in pod.spec.volumes or () if v.emptyDir is not None and not v.emptyDir.medium]
-    volumes = {name: disk_usage(own / name) for name in on_disk}
+    # What a container has mounted over its emptyDir is not on the node's disk, and may be unresponsive.
+    volumes = {name: (0, 0) if is_mount_point(own / name) else disk_usage(own / name) for name in on_disk}
     logs = Path(log_directory(str(pod_logs), pod))
     files = {container.name: disk_usage(logs / container.name) for container in pod.all_containers()}
     written: Counter[str] = Counter()

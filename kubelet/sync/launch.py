@@ -1,6 +1,5 @@
 """Starts one container: image, environment, mounts, create, start, postStart. Errors have its waiting reason."""
 
-import asyncio
 import contextlib
 import json
 import logging
@@ -12,6 +11,7 @@ from pathlib import Path
 from msgspec import structs
 
 from apimachinery.errors import StatusError
+from component_base.isolated_io import isolated
 from component_base.rpc import Code
 from kubeclient.failures import failures
 from kubelet import metrics
@@ -138,7 +138,8 @@ class Launcher:
         self, pod: Pod, container: Container, attempt: int, image: cri.Image, volume_images: dict[str, str], site: Site
     ) -> cri.ContainerConfig:
         node = self._parts.facts()
-        files = await asyncio.to_thread(self._parts.volumes.env_files, pod, container)
+        await self._parts.volumes.verify(pod, container)
+        files = await isolated(pod.uid, self._parts.volumes.env_files, pod, container)
         environment = make_environment(
             pod,
             container,
@@ -148,7 +149,7 @@ class Launcher:
             pod_ips=site.pod_ips,
         )
         check_non_root(pod, container, image)
-        mounts, message_path = await asyncio.to_thread(self._mounts, pod, container, environment, volume_images, site)
+        mounts, message_path = await isolated(pod.uid, self._mounts, pod, container, environment, volume_images, site)
         try:
             needed = await self._parts.devices.prepare(pod, container)
         except DeviceError as error:

@@ -19,6 +19,7 @@ import yaml
 from apimachinery import Obj, timestamps
 from apimachinery.errors import tolerate
 from component_base.clock import Clock
+from component_base.isolated_io import isolated
 from component_base.linux import watched
 from component_base.tasks import first_of, wait_at_most
 from kinds.podspec import defaults
@@ -104,7 +105,7 @@ class StaticPods:
     async def _follow_folder(self) -> None:
         while True:
             self._read_again.clear()
-            before, self._pods = self._pods, await asyncio.to_thread(self._read)
+            before, self._pods = self._pods, await isolated(self, self._read)
             for uid in before.keys() - self._pods.keys():
                 self._changed(uid, None)
             for uid in self._pods.keys() - before.keys():

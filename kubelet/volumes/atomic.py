@@ -6,12 +6,13 @@ therefore sees either the old files or the new ones, never a mixture.
 """
 
 import os
-import shutil
 import tempfile
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
+
+from component_base.shared_trees import remove_tree
 
 DATA = "..data"
 NEW_DATA = "..data_tmp"
@@ -55,7 +56,7 @@ def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int
         if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in wanted:
             entry.unlink()
     if current is not None and current != folder:
-        shutil.rmtree(current, ignore_errors=True)
+        remove_tree(current)
     return True
 
 

@@ -10,6 +10,7 @@ import msgspec
 
 from apimachinery import Obj
 from apimachinery.integers import natural
+from component_base.isolated_io import probe
 from kinds.podspec.node_matching import NodeSelector, node_matches
 from kubelet.api import Api
 from kubelet.containers.facts import NodeFacts
@@ -39,10 +40,19 @@ class ClaimedVolume:
     read_only: bool = False
     #: The disk that is mounted at `path` for this pod alone.
     disk: str = ""
+    #: The directory that is bind-mounted at `path`.
+    directory: str = ""
+    #: The source of a hostPath PersistentVolume.
+    host_path: HostPath | None = None
     #: The name of a `local` PersistentVolume.
     local: str = ""
     #: A further group for all containers of the pod.
     group: int | None = None
+
+    @property
+    def is_kubelet_mount(self) -> bool:
+        """Whether the kubelet has mounted it. Without that mount, `path` is an empty directory."""
+        return bool(self.disk or self.directory) or self.plugin == NFS
 
 
 def claim_name(pod: Pod, volume: Volume) -> str:
@@ -113,8 +123,8 @@ async def _open(pod: Pod, name: str, source: Obj, read_only: bool, csi: CsiVolum
         own = msgspec.convert(source["hostPath"], HostPath)
         if source.get("volumeMode") == "Block":
             raise VolumeError(f"{own.path} is not a local volume's block device")
-        await asyncio.to_thread(check_host_path, own)
-        return ClaimedVolume(own.path, False, HOST_PATH, read_only=read_only)
+        await probe(own.path, check_host_path, own)
+        return ClaimedVolume(own.path, False, HOST_PATH, read_only=read_only, host_path=own)
     if source.get("nfs"):
         return await _share(disks, pod, name, source, read_only)
     return await _local(disks, pod, name, source, read_only)
@@ -137,7 +147,7 @@ async def _bring(csi: CsiVolumes, pod: Pod, source: CsiSource) -> ClaimedVolume:
     except VolumeError as error:
         told = next((kind for kind in (NotAttachedYet, AttachLimitReached) if isinstance(error, kind)), VolumeError)
         raise told(f"{failed} : {error}") from error
-    if source.is_block and not await asyncio.to_thread(Path(path).is_block_device):
+    if source.is_block and not await probe(path, Path(path).is_block_device):
         raise VolumeError(f"{failed} : {path} is not a block device")
     plugin = f"kubernetes.io/csi:{source.driver}"
     return ClaimedVolume(
@@ -191,17 +201,24 @@ def _check_mode(pod: Pod, name: str, source: Obj) -> None:
 
 async def _local(disks: Disks, pod: Pod, name: str, source: Obj, read_only: bool) -> ClaimedVolume:
     path, plugin = source["local"]["path"], "kubernetes.io/local-volume"
-    if not await asyncio.to_thread(Path(path).exists):
+    # A pod keeps its mount, and so its data, if the source is renamed or unmounted.
+    if not await probe(path, Path(path).exists) and not await disks.is_mounted(str(disks.target(pod.uid, name))):
         what = f'MountVolume.NewMounter initialization failed for volume "{name}"'
         raise VolumeError(f'{what} : path "{path}" does not exist')
-    is_disk = await asyncio.to_thread(Path(path).is_block_device)
+    is_disk = await probe(path, Path(path).is_block_device)
     if source.get("volumeMode") == "Block":
         if not is_disk:
             raise VolumeError(f"{path} is not a local volume's block device")
         return ClaimedVolume(path, False, plugin, device_of=name, read_only=read_only, local=name)
-    if not is_disk:
-        return ClaimedVolume(path, not read_only, plugin, read_only=read_only, local=name)
     kind, options = source["local"].get("fsType") or "", source.get("mountOptions") or ()
+    if not is_disk:
+        modes = {mount.mountPropagation for container in pod.all_containers() for mount in container.volumeMounts or ()}
+        try:
+            at = await disks.bind(pod.uid, name, path, options, "Bidirectional" in modes)
+        except VolumeError as error:
+            raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
+        is_writable = not read_only and "ro" not in options
+        return ClaimedVolume(at, is_writable, plugin, read_only=read_only, directory=path, local=name)
     try:
         at = await disks.bring(pod.uid, name, path, kind, options, read_only)
     except VolumeError as error:

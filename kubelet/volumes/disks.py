@@ -1,4 +1,4 @@
-"""Mounts disks of this node and folders of NFS servers, once for each of their pods. Formats blank disks first."""
+"""Mounts local disks, local directories and NFS exports into the directories of pods. Formats blank disks first."""
 
 import asyncio
 import logging
@@ -7,10 +7,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from component_base import mount_table
+from component_base.isolated_io import isolated, probe
 from component_base.locks import Locks
 from component_base.programs import Ended, run_program
 from component_base.tasks import to_the_end
-from kubelet.volumes.mounts import Mounts
+from kubelet.volumes.mounts import Mounts, unmount_all
 from kubelet.volumes.payload import VolumeError
 
 log = logging.getLogger(__name__)
@@ -31,15 +32,47 @@ class Disks:
         self._root, self._mounts = root, mounts
         self._locks = Locks()
 
+    async def is_mounted(self, target: str) -> bool:
+        """Reads only the mount table, so it also returns if the filesystem is unresponsive."""
+        return target in await asyncio.to_thread(self._mounts.mount_points, Path(target))
+
+    def target(self, uid: str, volume: str) -> Path:
+        """Returns where a `local` PersistentVolume is mounted for a pod. Backup tools such as Velero look there."""
+        return self._root / "pods" / uid / "volumes" / FOLDER / volume
+
+    async def bind(self, uid: str, volume: str, source: str, options: Sequence[str], bidirectional: bool) -> str:
+        """Bind-mounts a directory unless that is done, applies `options`, and returns the mount point.
+
+        Raises VolumeError or OSError. Upstream: pkg/volume/local/local.go.
+        """
+        target = self.target(uid, volume)
+
+        def mount() -> bool:
+            if str(target) in self._mounts.mount_points(target):
+                return False
+            target.mkdir(mode=0o750, parents=True, exist_ok=True)
+            self._mounts.bind(source, str(target), bidirectional)
+            return True
+
+        is_new = await isolated(uid, mount)
+        try:
+            if options:  # also for an existing mount: an earlier kubelet may have been killed at this point
+                await _run("mount", *_chosen(["remount", "bind", *options]), str(target))
+        except VolumeError:
+            if is_new:  # no container may get it without its options
+                await isolated(uid, unmount_all, self._mounts, target)
+            raise
+        return str(target)
+
     async def bring(self, uid: str, volume: str, disk: str, kind: str, options: Sequence[str], read_only: bool) -> str:
         """Returns where. `kind`: "" for ext4. Raises VolumeError, and OSError if the disk cannot be read."""
         kind = kind or DEFAULT
         if not kind.isalnum():
             raise VolumeError(f"{kind!r} is no type of file system")
-        target = self._root / "pods" / uid / "volumes" / FOLDER / volume
-        number = (await asyncio.to_thread(os.stat, disk)).st_rdev
+        target = self.target(uid, volume)
+        number = (await probe(disk, os.stat, disk)).st_rdev
         async with self._locks.of(number):
-            if str(target) in await asyncio.to_thread(self._mounts.mount_points, target):
+            if await self.is_mounted(str(target)):
                 return str(target)
             if not mount_table.has_disk(number, await asyncio.to_thread(mount_table.read)):
                 # Also if the pod is deleted meanwhile: nobody could use a disk that is formatted in part.
@@ -52,7 +85,7 @@ class Disks:
         """Returns where. `source`: the NFS server and its folder. Raises VolumeError."""
         target = self._root / "pods" / uid / "volumes/kubernetes.io~nfs" / volume
         async with self._locks.of(target):  # several of the pod's volumes may have the same claim
-            if str(target) not in await asyncio.to_thread(self._mounts.mount_points, target):
+            if not await self.is_mounted(str(target)):
                 await asyncio.to_thread(target.mkdir, mode=0o750, parents=True, exist_ok=True)
                 # As a child of mount(8), it would go on after that is killed because the pod is deleted.
                 await _run("mount.nfs", source, str(target), *_chosen(options))
@@ -63,7 +96,7 @@ class Disks:
         if (await _start("blkid", "-p", "-s", "TYPE", "-s", "PTTYPE", disk)).code == _BLANK:
             if read_only:
                 raise VolumeError(f"disk {disk} is blank, and is not formatted for a pod that may only read it")
-            await asyncio.to_thread(_read_head, disk)  # blkid says the same of a disk that it cannot read
+            await isolated(disk, _read_head, disk)  # blkid says the same of a disk that it cannot read
             log.info("formatting the blank disk %s as %s", disk, kind)
             await _run(f"mkfs.{kind}", *_OPTIONS.get(kind, ()), disk)
         elif not read_only and (ended := await _start("fsck", "-a", disk)).code & _BROKEN:

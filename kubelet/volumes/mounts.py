@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Protocol
 
 from component_base import mount_table
-from component_base.mounting import MS_BIND, MS_REC, mount
+from component_base.mounting import MS_BIND, MS_PRIVATE, MS_REC, MS_SHARED, MS_SLAVE, mount
 from component_base.mounting import unmount as unmount
 from component_base.shared_trees import walk_down
 from kubelet.volumes.payload import VolumeError
@@ -23,12 +23,17 @@ DEVICES = "volumeDevices"
 class Mounts(Protocol):
     """This module, or a fake in tests without the right to mount."""
 
+    def bind(self, source: str, target: str, bidirectional: bool = False) -> None: ...
     def unmount(self, target: str) -> None: ...
     def mount_points(self, below: Path) -> list[str]: ...
 
 
-def bind(source: str, target: str) -> None:
+def bind(source: str, target: str, bidirectional: bool = False) -> None:
+    """Bind-mounts a tree. Unless `bidirectional`, later mounts and unmounts at `target` do not reach `source`."""
     mount(source, target, "", MS_BIND | MS_REC)
+    if not bidirectional:
+        mount("none", target, "", MS_SLAVE | MS_REC)
+        mount("none", target, "", MS_SHARED | MS_REC)  # they still reach containers
 
 
 def tmpfs(target: str, size: int | None = None) -> None:
@@ -55,7 +60,14 @@ def mount_points(below: Path) -> list[str]:
 
 
 def unmount_all(mounts: Mounts, below: Path) -> None:
-    for point in mounts.mount_points(below):
+    """Detaches everything at and below a path. Raises OSError if a mount remains."""
+    points = mounts.mount_points(below)
+    for point in points:
+        if any(other.startswith(f"{point}/") for other in points):
+            # Unmounting inside a bind mount of a shared tree would also unmount the original: mount_namespaces(7).
+            with contextlib.suppress(FileNotFoundError):  # another mount covers it
+                mount("none", point, "", MS_PRIVATE | MS_REC)
+    for point in points:
         mounts.unmount(point)
     if mounts.mount_points(below):
         raise OSError(f"something is still mounted below {below}")
@@ -92,7 +104,7 @@ def read_file(root: Path, relative: str, limit: int) -> bytes | None:
     return content
 
 
-def bind_subpath(root: Path, relative: str, target: Path) -> None:
+def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = False) -> None:
     """Bind-mounts root/relative at `target`, and creates both if needed. Idempotent."""
     mode = stat.S_IMODE(os.stat(root).st_mode) if root.is_dir() else 0o755
     # Atomic volumes consist of symlinks: follows those that stay inside the volume before the safe walk.
@@ -115,7 +127,7 @@ def bind_subpath(root: Path, relative: str, target: Path) -> None:
             target.mkdir(exist_ok=True)
         else:
             target.touch()
-        bind(f"/proc/self/fd/{descriptor}", str(target))
+        bind(f"/proc/self/fd/{descriptor}", str(target), bidirectional)
     finally:
         os.close(descriptor)
 

@@ -3,6 +3,9 @@ at its end.
 
 Everything is in <root>/pods/<uid>, so removal needs no other information, also after a restart of the kubelet: all
 mounts below the folder are unmounted, then the folder is removed, never through a mount.
+
+A volume's filesystem may stop responding. Calls that touch one go through `component_base.isolated_io`: checks with the
+path as their key, changes with the pod's uid. Refreshing a running pod's tokens and ConfigMaps touches no other volume.
 """
 
 import asyncio
@@ -16,7 +19,8 @@ from msgspec import structs
 
 from apimachinery.errors import StatusError
 from component_base.clock import SystemClock
-from component_base.shared_trees import remove_tree
+from component_base.isolated_io import isolated, probe
+from component_base.shared_trees import is_mount_point, remove_tree
 from kubeclient.failures import failures
 from kubelet import metrics
 from kubelet.api import Api
@@ -25,9 +29,9 @@ from kubelet.containers.env import MAX_BYTES, expand
 from kubelet.containers.facts import ConfigError, NodeFacts, is_recursive_read_only
 from kubelet.containers.resources import pod_cgroup
 from kubelet.objects import WatchedObjects
-from kubelet.pod import Container, EmptyDir, Pod, Volume
+from kubelet.pod import Container, EmptyDir, HostPath, Pod, Volume
 from kubelet.volumes.atomic import File, write_atomically
-from kubelet.volumes.claims import HOST_PATH, NFS, ClaimedVolume, check_host_path, find_claimed, is_claimed
+from kubelet.volumes.claims import HOST_PATH, ClaimedVolume, check_host_path, find_claimed, is_claimed
 from kubelet.volumes.csi.mounting import CsiVolumes
 from kubelet.volumes.disks import Disks
 from kubelet.volumes.grants import Grants
@@ -99,10 +103,50 @@ class PodVolumes:
                 )
             except (StatusError, TimeoutError, VolumeError) as error:
                 errors.append(_at(v.name, error))
-        paths = await asyncio.to_thread(self._write, pod, payloads, errors)
+        for volume in used:
+            if volume.hostPath is not None and volume.name not in self.prepared(pod.uid):
+                source = self._host_path(volume.hostPath)
+                try:
+                    await probe(source.path, check_host_path, source)
+                except (OSError, ValueError, VolumeError) as error:
+                    errors.append(_at(volume.name, error))
+        paths = await isolated(pod.uid, self._write, pod, payloads, errors)
         if errors:
             raise errors[0]
         self._paths[pod.uid] = paths
+
+    async def verify(self, pod: Pod, container: Container) -> None:
+        """Checks a container's volumes before each of its starts. Raises ConfigError.
+
+        The runtime would create a missing directory, and the container would run without its data.
+        """
+        names = {mount.name for mount in container.volumeMounts or ()} & self.prepared(pod.uid).keys()
+        for volume in pod.used_volumes():
+            if volume.name in names:
+                try:
+                    await self._verify(volume, self.claimed(pod.uid).get(volume.name))
+                except (OSError, ValueError, VolumeError) as error:
+                    raise ConfigError(f'volume "{volume.name}" is not available: {error}') from error
+
+    async def _verify(self, volume: Volume, claimed: ClaimedVolume | None) -> None:
+        source = self._host_path(volume.hostPath) if volume.hostPath else claimed.host_path if claimed else None
+        if source is not None:
+            await probe(source.path, os.path.exists, source.path)  # without a type, nothing else would notice a hang
+            await probe(source.path, check_host_path, source)
+        elif claimed is not None:
+            if await self._has_lost_mount(claimed):
+                raise VolumeError(f"{claimed.path} is no longer mounted")
+            await probe(claimed.path, os.stat, claimed.path)
+
+    async def _has_lost_mount(self, claimed: ClaimedVolume) -> bool:
+        return claimed.is_kubelet_mount and not await self._disks.is_mounted(claimed.path)
+
+    def _host_path(self, source: HostPath) -> HostPath:
+        """Device plugins and exporters expect this kubelet's sockets in the directories of upstream's."""
+        path = Path(source.path)
+        if any(path.is_relative_to(UPSTREAM_ROOT / name) for name in ("device-plugins", "pod-resources")):
+            return structs.replace(source, path=str(self._root / path.relative_to(UPSTREAM_ROOT)))
+        return source
 
     def _write(self, pod: Pod, payloads: Mapping[str, dict[str, File]], errors: list[VolumeError]) -> dict[str, str]:
         """Returns the volumes' paths by name, and adds to `errors`. Blocks."""
@@ -131,7 +175,8 @@ class PodVolumes:
     async def _find_claimed(self, pod: Pod, used: Sequence[Volume]) -> None:
         """One look is enough, except for drivers that update contents. An ephemeral container may use one more."""
         claims = {volume.name for volume in used if is_claimed(pod, volume)}
-        if pod.uid not in self._claimed or self._csi.is_due(pod.uid) or claims - self.claimed(pod.uid).keys():
+        intact = {name for name, one in self.claimed(pod.uid).items() if not await self._has_lost_mount(one)}
+        if pod.uid not in self._claimed or self._csi.is_due(pod.uid) or claims - intact:
             try:
                 self._claimed[pod.uid] = await find_claimed(
                     self._api, pod, self._node(), self._csi, self._disks, self._standard
@@ -147,16 +192,8 @@ class PodVolumes:
         # The containers' folder tells whether the pod has started, also after a restart of the kubelet.
         begins = pod.uid not in self._paths and not (self.pod_dir(pod.uid) / "containers").exists()
         if volume.hostPath is not None:
-            source, wanted = volume.hostPath, Path(volume.hostPath.path)
-            # Device plugins and exporters expect this kubelet's sockets in the folders of upstream's.
-            if any(wanted.is_relative_to(UPSTREAM_ROOT / name) for name in ("device-plugins", "pod-resources")):
-                source = structs.replace(source, path=str(self._root / wanted.relative_to(UPSTREAM_ROOT)))
-            check_host_path(source)
-            return source.path
+            return self._host_path(volume.hostPath).path
         if claimed := self.claimed(pod.uid).get(volume.name):
-            # The runtime makes missing folders of the host, and a silent server would never answer.
-            if claimed.plugin not in (HOST_PATH, NFS) and not Path(claimed.path).exists():
-                raise VolumeError(f"path {claimed.path!r} does not exist")
             if claimed.device_of:
                 show_device(self._root, pod.uid, claimed.plugin, claimed.device_of, claimed.path)
             # Only before the pod starts, since its containers may change owners, and not while others use the volume.
@@ -170,6 +207,8 @@ class PodVolumes:
         own = volume.emptyDir or EmptyDir()
         medium, size = own.medium or medium, whole(own.sizeLimit or 0)
         path = self.pod_dir(pod.uid) / "volumes" / f"kubernetes.io~{kind}" / volume.name
+        if kind == "empty-dir" and volume.name in self.prepared(pod.uid) and is_mount_point(path):
+            return str(path)  # a container may have mounted a network filesystem here
         fresh = begins or not path.exists()
         path.mkdir(parents=True, exist_ok=True)
         if medium and str(path) not in self._mounter.mount_points(path):
@@ -191,11 +230,12 @@ class PodVolumes:
         return str(path)
 
     def _is_shared(self, uid: str, claimed: ClaimedVolume) -> bool:
-        """Whether other pods use the same files. Each has a mount of its own if they are on a disk."""
-        if not claimed.disk:
-            return self.in_use(claimed.path)
-        others = [self.claimed(other) for other in list(self._paths) if other != uid]
-        return any(claimed.disk == one.disk for volumes in others for one in volumes.values())
+        """Whether other pods use the same files, through mounts of their own or as a hostPath."""
+        source = claimed.disk or claimed.directory or claimed.path
+        return any(source in self._sources(other) for other in list(self._paths) if other != uid)
+
+    def _sources(self, uid: str) -> set[str]:
+        return {*self.prepared(uid).values(), *(one.disk or one.directory for one in self.claimed(uid).values())}
 
     def local(self) -> dict[str, ClaimedVolume]:
         """The `local` PersistentVolumes into which pods write here, by name."""
@@ -204,7 +244,7 @@ class PodVolumes:
 
     def in_use(self, path: str) -> bool:
         """Whether a pod of this node uses this volume. Other threads may ask while pods come and go."""
-        return any(path in paths.values() for paths in list(self._paths.values()))
+        return any(path in self._sources(uid) for uid in [*self._paths, *self._claimed])
 
     def env_files(self, pod: Pod, container: Container) -> dict[tuple[str, str], bytes | None]:
         """The files that the container's variables refer to, by volume and path. Blocks. Raises ConfigError."""
@@ -255,7 +295,7 @@ class PodVolumes:
             if sub_path:
                 target = self.pod_dir(pod.uid) / SUBPATHS / wanted.name / container.name / str(index)
                 try:
-                    bind_subpath(Path(source), sub_path, target)
+                    bind_subpath(Path(source), sub_path, target, wanted.mountPropagation == "Bidirectional")
                 except (OSError, ValueError, VolumeError) as error:
                     where = f'volumeMount "{wanted.name}" of container "{container.name}"'
                     raise ConfigError(f"failed to prepare subPath for {where}: {error}") from error
@@ -283,9 +323,9 @@ class PodVolumes:
         self._paths.pop(uid, None)
         self._claimed.pop(uid, None)
         # First: a driver must not disconnect a disk of which a part is still mounted.
-        await asyncio.to_thread(unmount_all, self._mounter, self.pod_dir(uid) / SUBPATHS)
+        await isolated(uid, unmount_all, self._mounter, self.pod_dir(uid) / SUBPATHS)
         await self._csi.take_back(uid)
-        await asyncio.to_thread(self._remove, uid)
+        await isolated(uid, self._remove, uid)
 
     def _remove(self, uid: str) -> None:
         unmount_all(self._mounter, self.pod_dir(uid))

@@ -6,6 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field, replace
 
 from component_base.clock import Clock
+from component_base.isolated_io import isolated, probe
 from component_base.last_figures import LastFigures
 from component_base.shared_trees import disk_usage
 from kubelet.pod import Pod, Volume
@@ -19,6 +20,8 @@ from skiff_pb.csi import csi_pb2 as csi
 PERIOD = 60.0
 #: Seconds for a driver's answer: other volumes are measured after it.
 PATIENCE = 5.0
+#: Likewise for the response of a filesystem.
+STATFS_SECONDS = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,7 +61,14 @@ class VolumeMeter:
         record = self._csi.published(path)
         if record is not None:
             return await self._ask(record)
-        return await asyncio.to_thread(measure, volume, path, self._volumes.claimed(key[0]).get(volume.name))
+        claimed = self._volumes.claimed(key[0]).get(volume.name)
+        if volume.hostPath is not None or (claimed is not None and claimed.plugin in (HOST_PATH, NFS)):
+            return None
+        if claimed is not None:
+            return await probe(path, measure, path, claimed, timeout=STATFS_SECONDS)
+        # Adding up files may take long, so only this has a timeout. A container may have mounted something here.
+        await probe(path, os.statvfs, path, timeout=STATFS_SECONDS)
+        return await isolated(path, measure, path, None)
 
     async def _ask(self, record: DriverRecord) -> VolumeUse | None:
         """What the driver says; None if it does not measure its volumes."""
@@ -76,10 +86,8 @@ class VolumeMeter:
         return VolumeUse(size.total, size.available, size.used, files.total, files.available, files.used)
 
 
-def measure(volume: Volume, path: str, claimed: ClaimedVolume | None) -> VolumeUse | None:
-    """None for the host's own files, as upstream does, and for NFS, as a silent server would never answer. Blocks."""
-    if volume.hostPath is not None or (claimed is not None and claimed.plugin in (HOST_PATH, NFS)):
-        return None
+def measure(path: str, claimed: ClaimedVolume | None) -> VolumeUse:
+    """Returns the usage of a claimed volume's filesystem, or adds up the files of any other volume. Blocks."""
     if claimed is not None and claimed.device_of:
         with open(path, "rb") as device:
             return VolumeUse(capacity=device.seek(0, os.SEEK_END))

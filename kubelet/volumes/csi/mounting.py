@@ -17,6 +17,7 @@ from typing import Any
 from apimachinery import Obj
 from apimachinery.errors import StatusError
 from component_base.clock import Clock
+from component_base.isolated_io import isolated
 from component_base.locks import Locks
 from component_base.rpc import Code
 from component_base.tasks import all_of, wait_at_most
@@ -77,7 +78,7 @@ class CsiVolumes:
             if record is None and "ReadWriteOncePod" in source.access_modes and (source.driver, source.handle) in held:
                 raise VolumeError("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
             due = self._again.get(home, 0.0) <= self._clock.now()  # a mount may be from a call that did not finish
-            if record is None or due or not await asyncio.to_thread(self._is_there, record.target):
+            if record is None or due or not await isolated(record.target, self._is_there, record.target):
                 try:
                     record = await self._publish(pod, source, driver, about, home)
                 except NodeIsFull as error:
@@ -118,7 +119,7 @@ class CsiVolumes:
             attached = await self._attachment(source)  # it may have been detached until then
         capability = await driver.capability(source, pod.spec.securityContext.fsGroup)
         if stages:
-            await asyncio.to_thread(staging.mkdir, mode=0o750, parents=True, exist_ok=True)
+            await isolated(record.staging, lambda: staging.mkdir(mode=0o750, parents=True, exist_ok=True))
             stage = csi.NodeStageVolumeRequest(
                 volume_id=source.handle,
                 publish_context=attached,
@@ -195,7 +196,7 @@ class CsiVolumes:
                 await asyncio.to_thread(records.forget_staged, record)
             self._refused.discard(home)
             self._begun.discard(home)
-            await asyncio.to_thread(records.forget, home, record)
+            await isolated(home, records.forget, home, record)
             del self._records[home]
             self._again.pop(home, None)
         await self.unstager.unstage(record.staging)

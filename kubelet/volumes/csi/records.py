@@ -10,6 +10,7 @@ from typing import Any, Protocol
 import msgspec
 
 from component_base.clock import Clock
+from component_base.isolated_io import isolated
 from component_base.locks import Locks
 from component_base.pki import write_private
 from component_base.rpc import Code
@@ -182,4 +183,4 @@ async def undo(driver: Driver, method: str, request: Any, path: str, mounts: Mou
     except CallError as error:
         if error.code is not Code.NOT_FOUND:
             raise
-        await asyncio.to_thread(unmount_all, mounts, Path(path))
+        await isolated(path, unmount_all, mounts, Path(path))

@@ -30,7 +30,7 @@ class Recorded:
     def __init__(self) -> None:
         self.points: dict[str, str] = {}
 
-    def bind(self, source: str, target: str) -> None:
+    def bind(self, source: str, target: str, bidirectional: bool = False) -> None:
         self.points[target] = source
 
     def unmount(self, target: str) -> None:

@@ -50,7 +50,7 @@ def test_a_container_starts_again_after_its_file_has_left_the_volume(
     """Its new mount is a folder, as in upstream."""
     volume, target = tmp_path / "volume", tmp_path / "target"
     mounted: list[bool] = []
-    monkeypatch.setattr(mounts, "bind", lambda source, place: mounted.append(Path(place).is_dir()))
+    monkeypatch.setattr(mounts, "bind", lambda source, place, bidirectional: mounted.append(Path(place).is_dir()))
     write_atomically(volume, {"key": File(b"1")})
     bind_subpath(volume, "key", target)
     write_atomically(volume, {"other": File(b"1")})

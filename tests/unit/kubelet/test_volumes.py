@@ -33,7 +33,7 @@ ELSEWHERE = {"key": "kubernetes.io/hostname", "operator": "In", "values": ["else
 
 
 class Unmounted:
-    """Nothing is mounted in these tests."""
+    """Nothing is mounted in these tests: a symlink stands for a bind mount."""
 
     def __init__(self) -> None:
         self.pages: list[int] = []
@@ -46,9 +46,13 @@ class Unmounted:
     def huge_pages(self, target: str, page: int, size: int | None = None) -> None:
         self.pages.append(page)
 
+    def bind(self, source: str, target: str, bidirectional: bool = False) -> None:
+        os.rmdir(target)
+        os.symlink(source, target)
+
     def unmount(self, target: str) -> None: ...
     def mount_points(self, below: Path) -> list[str]:
-        return []
+        return [str(below)] if below.is_symlink() else []
 
 
 @pytest.fixture
@@ -168,7 +172,7 @@ async def test_a_volume_that_no_container_uses_is_not_prepared(tmp_path: Path, k
     assert made.prepared(owner.uid) == {}
     curious = make_pod("a", extra={"a": {"volumeMounts": [{"name": "data", "mountPath": "/d"}]}}, volumes=sources)
     await made.set_up(curious, ())
-    assert made.prepared(owner.uid) == {"data": str(key.parents[1])}
+    assert made.prepared(owner.uid) == {"data": f"{made.pod_dir(owner.uid)}/volumes/kubernetes.io~local-volume/v"}
 
 
 async def test_a_volume_of_files_has_folders_for_what_is_mounted_below_it(tmp_path: Path) -> None:
@@ -422,8 +426,10 @@ async def test_a_volume_that_is_lost_does_not_keep_later_ones_from_their_news(
     if lost == "file-of-the-host":
         os.unlink(key)
     else:
+        os.unlink(made.prepared(first.uid)["data"])  # its mount is gone, too
         made = volumes(tmp_path, tmp_path / "absent")
-    with pytest.raises(VolumeError):
+    # A hostPath is checked again only when a container starts.
+    with nullcontext() if lost == "file-of-the-host" else pytest.raises(VolumeError):
         await made.set_up(structs.replace(first, metadata=structs.replace(first.metadata, labels={"is": "new"})), ())
     assert (Path(folder) / "label").read_text() == "new"
     assert bool(made.prepared(first.uid)) == (lost == "file-of-the-host"), "containers start only with all volumes"

@@ -23,7 +23,9 @@ class InlineExecutor(ThreadPoolExecutor):
 
 def without_threads() -> None:
     """Installs it on the running loop, so that counting turns is enough to know that all work is done."""
-    asyncio.get_running_loop().set_default_executor(InlineExecutor())
+    loop: Any = asyncio.get_running_loop()
+    run, inline = loop.run_in_executor, InlineExecutor()
+    loop.run_in_executor = lambda _, *call: run(inline, *call)  # `isolated_io` brings an executor of its own
 
 
 async def settled() -> None:

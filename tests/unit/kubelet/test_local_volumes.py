@@ -1,0 +1,128 @@
+"""`local` and hostPath volumes with real mounts: missing disks, unresponsive filesystems, and cleanup."""
+
+import asyncio
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from component_base import mounting
+from component_base.shared_trees import disk_usage, remove_tree
+from kubelet.containers.facts import ConfigError
+from kubelet.node import pressure
+from kubelet.pod import Pod
+from kubelet.volumes import mounts
+from kubelet.volumes.payload import VolumeError
+from kubelet.volumes.setup import PodVolumes
+from tests.fake_nas import fake_nas
+from tests.unit.kubelet.pods import make_pod
+from tests.unit.kubelet.test_volumes import pod, volumes
+from tests.waiting import SECONDS
+
+pytestmark = pytest.mark.root
+
+
+def mount_disk(at: Path) -> None:
+    at.mkdir(exist_ok=True)
+    mounting.mount("tmpfs", str(at), "tmpfs", mounting.MS_NOSUID)
+    (at / "data").mkdir()
+    (at / "data/file").write_text("kept")
+
+
+@pytest.fixture
+def data(tmp_path: Path) -> Iterator[Path]:
+    """A directory on a disk. Mounts are shared, as on hosts with systemd."""
+    mounting.mount("tmpfs", str(tmp_path), "tmpfs")
+    mounting.mount("none", str(tmp_path), "", 1 << 20)
+    mount_disk(tmp_path / "disk")
+    yield tmp_path / "disk/data"
+    mounting.unmount(str(tmp_path))
+
+
+async def start(manager: PodVolumes, owner: Pod) -> Path:
+    """Returns the host path that the runtime would mount."""
+    await manager.set_up(owner, ())
+    await manager.verify(owner, owner.spec.containers[0])
+    return Path(manager.mounts(owner, owner.spec.containers[0], {}, {})[0].host_path)
+
+
+async def test_a_pod_keeps_its_data_when_the_disk_is_unmounted(tmp_path: Path, data: Path) -> None:
+    first, restarted = (volumes(tmp_path, data, mounter=mounts) for _ in range(2))
+    await start(first, pod())
+    mounting.unmount(str(data.parent))
+    for manager in (first, restarted):
+        assert (await start(manager, pod()) / "file").read_text() == "kept"
+        assert manager.in_use(str(data))
+    await restarted.tear_down(pod().uid)
+    with pytest.raises(VolumeError, match="does not exist"):
+        await start(restarted, pod())
+
+
+@pytest.mark.parametrize("kind", ["local", "hostPath"])
+async def test_no_container_starts_until_a_lost_disk_is_back(kind: str, tmp_path: Path, data: Path) -> None:
+    manager = volumes(tmp_path, data, kind, mounts, **{kind: {"path": str(data), "type": "Directory"}})
+    mounting.unmount(str(await start(manager, pod())))
+    mounting.unmount(str(data.parent))
+    with pytest.raises(ConfigError, match="not available"):
+        await manager.verify(pod(), pod().spec.containers[0])
+    mount_disk(data.parent)
+    assert (await start(manager, pod()) / "file").read_text() == "kept"
+
+
+async def test_mount_options_add_to_those_of_the_disk_and_leave_it_alone(tmp_path: Path, data: Path) -> None:
+    path = await start(volumes(tmp_path, data, mounter=mounts, mountOptions=["ro", "noexec"]), pod())
+    flags = os.ST_RDONLY | os.ST_NOEXEC | os.ST_NOSUID
+    assert (os.statvfs(path).f_flag & flags, os.statvfs(data).f_flag & flags) == (flags, os.ST_NOSUID)
+
+
+@pytest.mark.parametrize("kind", ["local", "hostPath"])
+@pytest.mark.parametrize(("propagation", "where"), [("None", "."), ("None", "more"), ("Bidirectional", "more")])
+async def test_cleanup_leaves_the_owners_mounts(
+    kind: str, propagation: str, where: str, tmp_path: Path, data: Path
+) -> None:
+    manager = volumes(tmp_path, data.parent, kind, mounts)
+    mount = {"name": "data", "mountPath": "/d", "subPath": "data", "mountPropagation": propagation}
+    await start(manager, pod({"a": {"volumeMounts": [mount]}}))
+    mount_disk(data / where)
+    await manager.tear_down(pod().uid)
+    assert (data / where / "data/file").read_text() == "kept"
+    assert not manager.present()
+
+
+@pytest.mark.parametrize("removed", ["pod", "pod/volume"])
+def test_nothing_is_deleted_through_a_bind_mount_of_the_same_disk(removed: str, data: Path) -> None:
+    (data.parent / "pod/volume").mkdir(parents=True)
+    mounts.bind(str(data), str(data.parent / "pod/volume"))
+    remove_tree(data.parent / removed)
+    assert (data / "file").read_text() == "kept"
+
+
+@pytest.mark.parametrize("kind", ["local", "hostPath"])
+async def test_an_unresponsive_volume_is_reported_and_its_pod_can_be_deleted(
+    kind: str, tmp_path: Path, data: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    manager = volumes(tmp_path, tmp_path / "nas", kind, mounts)
+    with fake_nas(data, tmp_path / "nas") as pause:
+        async with asyncio.timeout(SECONDS):
+            await start(manager, pod())
+            pause(True)
+            monkeypatch.setattr("component_base.isolated_io.PROBE_SECONDS", 0.05)
+            with pytest.raises(ConfigError, match="is not responding"):
+                await start(manager, pod())
+            await manager.tear_down(pod().uid)
+    assert not manager.present()
+    assert (data / "file").read_text() == "kept"
+
+
+@pytest.mark.parametrize("where", [".", "below"])
+async def test_an_unresponsive_mount_in_an_empty_dir_is_not_touched(where: str, tmp_path: Path, data: Path) -> None:
+    manager, owner = volumes(tmp_path, data, mounter=mounts), make_pod("a", volumes=[{"name": "v", "emptyDir": {}}])
+    with fake_nas(data, await start(manager, owner) / where) as pause:
+        pause(True)
+        async with asyncio.timeout(SECONDS):
+            await manager.set_up(owner, ())
+            await asyncio.to_thread(pressure.measure, owner, manager.pod_dir(owner.uid), tmp_path / "logs", ())
+            await asyncio.to_thread(disk_usage, manager.pod_dir(owner.uid))
+            await manager.tear_down(owner.uid)
+    assert (data / "file").read_text() == "kept"

@@ -2,6 +2,8 @@
 
 import gc
 
+from component_base.listening.listener import listen
+
 # What is imported stays, and requests leave almost nothing that only the collector could free. With Python's threshold
 # of 700 it would take a fifth of the start; with 10,000, a twentieth of the time among 5000 nodes.
 gc.set_threshold(50_000)
@@ -27,7 +29,7 @@ from component_base.linux import memory_file
 from component_base.polling import Polling, has_cpu_to_spare
 from component_base.tasks import first_of, run_service, run_until, spawn
 from serving import upstreams_flags
-from serving.host import HttpsServer, listen
+from serving.host import HttpsServer
 
 #: How long clients with open watches get to leave before the process ends.
 STOP_SECONDS = 2.0

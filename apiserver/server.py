@@ -18,7 +18,17 @@ from apiserver.authn.impersonation import impersonate
 from apiserver.authn.revocation import Revocations
 from apiserver.authz.denial import forbidden
 from apiserver.flowcontrol.gate import Busy, Gate, InFlight
-from apiserver.ports import AccessDecision, Authenticator, AuthorizationFailed, Authorizer, Receive, Scope, Send, User
+from apiserver.ports import (
+    ANONYMOUS,
+    AccessDecision,
+    Authenticator,
+    AuthorizationFailed,
+    Authorizer,
+    Receive,
+    Scope,
+    Send,
+    User,
+)
 from apiserver.request import body, queries
 from apiserver.request import metrics as request_metrics
 from apiserver.request.exchange import TEXT, Exchange
@@ -26,6 +36,7 @@ from apiserver.request.head import uri_of
 from apiserver.verbs import dispatch
 from apiserver.verbs.core import Core, attributes_of
 from component_base.deadlines import Deadlines
+from serving.protocol import mark_authenticated
 
 log = logging.getLogger(__name__)
 
@@ -167,6 +178,9 @@ class ApiServer:
             remembered.verdicts.add("denied" if verdict is AccessDecision.DENY else "no-opinion")
             raise forbidden(attributes_of(exchange.user, exchange), reason)
         remembered.verdicts.add("allowed")
+        # By default, anonymous clients may only get cluster-info. Where they were granted more, it has to work.
+        if exchange.user is ANONYMOUS and target.resource and (target.verb != "get" or target.is_long):
+            mark_authenticated(exchange.scope)
 
     async def _who(self, exchange: Exchange) -> User:
         """The user as whom the request is carried out, after impersonation."""
@@ -184,6 +198,8 @@ class ApiServer:
         self.revocations.check(user)
         if exchange.target.is_long:
             self.revocations.streams[asyncio.current_task()] = user
+        if user is not ANONYMOUS:
+            mark_authenticated(exchange.scope)
         remembered.recognised(user.name)
         return user
 

@@ -1,5 +1,7 @@
 """Which versions and cipher suites of TLS a server allows. Flags have Go's names of suites, OpenSSL has its own."""
 
+import _ssl
+import ctypes
 import ssl
 from dataclasses import dataclass
 from typing import Final
@@ -19,12 +21,15 @@ _SUITES: Final = {f"TLS_RSA_WITH_{name}": cipher for name, cipher in _CIPHERS.it
     for key in ("ECDSA", "RSA")
     for name, cipher in (_CIPHERS | _NEWER).items()
 }
+#: Forward secrecy and authenticated encryption only, so no CBC (RFC 9325, 4.2). The level is Python's default.
+_DEFAULT_CIPHERS: Final = "@SECLEVEL=2:ECDHE+AESGCM:ECDHE+CHACHA20"
+_SSL_CTRL_SET_SESS_CACHE_MODE, _SSL_SESS_CACHE_OFF = 44, 0
 _OF_TLS13: Final = ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHACHA20_POLY1305_SHA256")
 
 
 @dataclass(frozen=True, slots=True)
 class Handshakes:
-    """`suites` are Go's names; none stand for OpenSSL's choice. TLS 1.3 always allows all of its own."""
+    """`suites` are Go's names; the default is ECDHE with AES-GCM or ChaCha20. TLS 1.3 always allows all of its own."""
 
     least: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2
     most: ssl.TLSVersion = ssl.TLSVersion.MAXIMUM_SUPPORTED
@@ -35,8 +40,22 @@ class Handshakes:
         # With suites of TLS 1.3 alone, no older version has one that is allowed.
         context.minimum_version = ssl.TLSVersion.TLSv1_3 if self.suites and not older else self.least
         context.maximum_version = self.most
-        if older:
-            context.set_ciphers(":".join(older))
+        context.set_ciphers(":".join(older) or _DEFAULT_CIPHERS)
+        _disable_session_cache(context)
+
+
+def _disable_session_cache(context: ssl.SSLContext) -> None:
+    """Keeps OpenSSL from storing 20,000 sessions of TLS 1.2, each with whatever certificates its client sent.
+
+    Clients still resume with tickets, which is all that Go's servers offer. Python's ssl module has no switch for it.
+    """
+    try:
+        control = ctypes.CDLL(_ssl.__file__).SSL_CTX_ctrl
+    except (AttributeError, OSError):  # OpenSSL is linked statically
+        return
+    control.argtypes = ctypes.c_void_p, ctypes.c_int, ctypes.c_long, ctypes.c_void_p
+    native = ctypes.c_void_p.from_address(id(context) + object.__basicsize__)  # the first field of Python's object
+    control(native, _SSL_CTRL_SET_SESS_CACHE_MODE, _SSL_SESS_CACHE_OFF, None)
 
 
 USUAL: Final = Handshakes()

@@ -19,6 +19,7 @@ from component_base.tasks import run_service
 from etcd_raft.assembly import Assembly, StartError
 from etcd_raft.front import settings as command_line
 from etcd_raft.front.server import StoreLimits, services
+from etcd_raft.front.server.auth import is_authenticated
 from etcd_raft.front.server.maintenance import ALARM_NAMES, API_VERSION
 from etcd_raft.front.settings import PROGRAM, StoreSettings
 from etcd_raft.member.logdisk import StoppedError
@@ -76,6 +77,7 @@ async def run(settings: StoreSettings, stop: asyncio.Event) -> int:
                 hosted,
                 lambda: [ALARM_NAMES[kind] for _, kind in sorted(machine.alarms)],
                 lambda: limits.certificates_name_users and machine.accounts.is_enabled,
+                partial(is_authenticated, machine.accounts, tokens),
             )
             group.create_task(assembly.node.run(), name="node")
             group.create_task(assembly.watch_thread(), name="the peers' thread")

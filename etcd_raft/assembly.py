@@ -8,7 +8,7 @@ import asyncio
 import fcntl
 import os
 import ssl
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
 from component_base import metrics
@@ -171,9 +171,13 @@ class Assembly:
         return Replica(config, self.rng, self.storage, origin.restart, self.machine)
 
     async def listen(
-        self, client_services: Sequence[RpcService], alarms: Callable[[], Sequence[str]], has_users: Callable[[], bool]
+        self,
+        client_services: Sequence[RpcService],
+        alarms: Callable[[], Sequence[str]],
+        has_users: Callable[[], bool],
+        authenticates: Callable[[Mapping[str, str]], bool],
     ) -> None:
-        """Starts to answer on the sockets that `bind` has opened."""
+        """Starts to answer on the sockets that `bind` has opened. For `authenticates`, see `Http2Host`."""
         settings, clients = self.settings, self._clients
         handler = PeerHandler(self.node, self.storage, self.clock)
         peer_services = [RpcService(PEER, handler), RpcService(PEER_STORE, self.questions)]
@@ -181,6 +185,7 @@ class Assembly:
         if settings.has_peer_thread:
             self.transport.before_peers = partial(self._start_thread, peer_services)
         await self._peers.start()
+        clients.authenticates = authenticates
         clients.offer(client_services)
         if settings.values["metrics"] == "extensive":
             member_metrics.record_durations(clients)

@@ -14,10 +14,10 @@ from component_base.http2.connection import (
     PREFACE,
     REFUSED_STREAM,
     Http2Connection,
-    Http2Stream,
 )
 from component_base.http2.headers import HeaderDecoder, Headers, encode_head
 from component_base.http2.pings import Keepalive
+from component_base.http2.stream import Http2Stream
 from component_base.late_httpx import httpx
 from kubeclient.connection import HIGH_WATER, KEEPALIVE, MAX_HEAD_BYTES
 

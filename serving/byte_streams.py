@@ -20,7 +20,7 @@ CLIENT_LINGER_SECONDS = 3600.0
 
 
 class ClientStream:
-    """An accepted connection, plain or with `serving.tls`."""
+    """An accepted connection, plain or with `component_base.listening.tls`."""
 
     def __init__(self, connection: Connection) -> None:
         self._reader, self._writer = connection

@@ -9,10 +9,13 @@ import asyncio
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from uvicorn.protocols.http.flow_control import HIGH_WATER_LIMIT
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE
+
+from component_base.listening.guard import Guard
 
 if TYPE_CHECKING:
     from serving.protocol import ServiceProtocol
@@ -35,8 +38,8 @@ class Cycle(ABC):
 
     __slots__ = (
         "_chunked", "_connection", "_expects_continue", "_gathered", "_has_news", "_head", "_is_head", "_left",
-        "_waiting", "body", "cohort", "disconnected", "keep_alive", "more_body", "response_complete",
-        "response_started", "scope", "task",
+        "_waiting", "body", "cohort", "disconnected", "head_memory", "keep_alive", "more_body",
+        "response_complete", "response_started", "scope", "task",
     )  # fmt: skip
 
     def __init__(self, connection: Any, scope: Any, keep_alive: bool, expects_continue: bool) -> None:
@@ -60,6 +63,8 @@ class Cycle(ABC):
         self._waiting: asyncio.Future[None] | None = None
         #: The number of its cohort (`serving.cohorts`); 0 if it goes alone.
         self.cohort = 0
+        #: Estimated bytes of the parsed head; only known on unauthenticated connections.
+        self.head_memory = 0
         #: The task in which `run` runs.
         self.task: asyncio.Task[None] | None = None
 
@@ -82,6 +87,17 @@ class Cycle(ABC):
             state.tasks.discard(task)
             if not self.response_started:
                 state.answered(self)
+
+    def memory(self) -> int:
+        """Estimates the bytes that head and unread body hold."""
+        return self.head_memory + len(self.body)
+
+    async def run_guarded(self, guard: Guard, app: App, scope: Any, receive: Any, send: Any) -> None:
+        """Calls `app` within the budget for unauthenticated clients."""
+        try:
+            await guard.run(partial(app, scope, receive, send), self.memory)
+        finally:
+            self.disconnected = self.disconnected or guard.is_evicted
 
     def _break_off(self) -> None:
         if self.response_started:

@@ -5,8 +5,10 @@ are cached for a short time, as in upstream's kubelet (tokens 2 minutes, a yes 5
 apiserver does not answer, only requests with cached answers are allowed.
 """
 
+import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any
 
@@ -14,17 +16,21 @@ from msgspec.structs import replace
 
 from apimachinery.user import ANONYMOUS, User
 from component_base.clock import Clock
+from component_base.listening.heads import join_fields
 from component_base.remembered import Remembered
 from kubeclient.agreements import revocations
 from kubeclient.failures import failures
 from kubeclient.rest import RestClient
 from serving.client_certificates import CertificateRefused
+from serving.protocol import mark_authenticated
 
 log = logging.getLogger(__name__)
 
 TOKEN_SECONDS = 120.0
 ALLOWED_SECONDS = 300.0
 DENIED_SECONDS = 30.0
+#: Concurrent reviews for clients that have not authenticated. Each needs its own connection to the apiserver.
+MAX_REVIEWS = 4
 #: The user of a certificate, the others that were sent, and the headers by lower-case name. Raises CertificateRefused.
 Who = Callable[[bytes, Sequence[bytes], Mapping[str, str]], User | None]
 
@@ -75,6 +81,16 @@ class DelegatedAuth:
         self._takes_tokens = tokens
         self._tokens: Remembered[User] = Remembered(clock)
         self._verdicts: Remembered[tuple[bool, str]] = Remembered(clock)
+        self._reviews = asyncio.Semaphore(MAX_REVIEWS)
+
+    async def authenticate_request(self, scope: Mapping[str, Any]) -> User | None:
+        """Calls `authenticate` for an ASGI scope, and marks the connection as authenticated if it succeeds."""
+        tls = (scope.get("extensions") or {}).get("skiff.tls") or {}
+        headers = join_fields(scope["headers"], "\n")
+        user = await self.authenticate(headers, tls.get("client_certificate"), tls.get("client_chain") or ())
+        if user is not None and user is not ANONYMOUS:
+            mark_authenticated(scope)
+        return user
 
     async def authenticate(
         self, headers: Mapping[str, str], certificate: bytes | None, others: Sequence[bytes] = ()
@@ -102,9 +118,10 @@ class DelegatedAuth:
         if kept is not None:
             return kept
         try:
-            answer = await self._authorizer.create(
-                "/apis/authorization.k8s.io/v1/subjectaccessreviews", _question(user, attributes)
-            )
+            async with self._reviews if user is ANONYMOUS else nullcontext():
+                answer = await self._authorizer.create(
+                    "/apis/authorization.k8s.io/v1/subjectaccessreviews", _question(user, attributes)
+                )
         except failures() as error:
             log.warning("cannot ask the apiserver whether %s may %s: %s", user.name, attributes, error)
             raise NotAsked("the apiserver cannot be asked") from error
@@ -119,7 +136,8 @@ class DelegatedAuth:
             return kept
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
         try:
-            answer = await self._client.create("/apis/authentication.k8s.io/v1/tokenreviews", body)
+            async with self._reviews:
+                answer = await self._client.create("/apis/authentication.k8s.io/v1/tokenreviews", body)
         except failures() as error:
             log.warning("cannot have a token reviewed by the apiserver: %s", error)
             return None

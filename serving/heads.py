@@ -6,9 +6,12 @@ reuses the result of parsing the first one, and also what the application has de
 
 import urllib.parse
 from collections.abc import Hashable
+from itertools import chain
 from typing import Any
 
 import httptools
+
+from component_base.listening.heads import head_memory, validate_head
 
 #: Per connection.
 MOST_HEADS = 16
@@ -19,16 +22,22 @@ _END = b"\r\n\r\n"
 class Head:
     """`scope` is ASGI's without the parts of a single request: copy it. `notes` belong to the application."""
 
-    __slots__ = ("body_bytes", "notes", "scope")
+    __slots__ = ("_memory", "body_bytes", "notes", "scope")
 
     def __init__(self, scope: dict[str, Any]) -> None:
         self.scope = scope
         self.notes: dict[str, Any] = {}
-        self.body_bytes = 0
+        self.body_bytes = self._memory = 0
+
+    @property
+    def memory(self) -> int:
+        self._memory = self._memory or scope_memory(self.scope)
+        return self._memory
 
     @staticmethod
     def of(connection: dict[str, Any], method: bytes, url: bytes, headers: list[tuple[bytes, bytes]]) -> "Head":
-        """`connection` has the rest of the scope. Raises ValueError or httptools.HttpParserError for a bad URL."""
+        """`connection` has the rest of the scope. Raises ValueError or httptools.HttpParserError for a bad head."""
+        validate_head(url, headers)
         raw_path, _, query = url.partition(b"?")
         if url[:1] != b"/" or b"#" in url:
             parsed = httptools.parse_url(url)
@@ -64,10 +73,17 @@ class Heads:
         return found, end
 
     def keep(self, data: bytes, end: int, head: Head) -> None:
-        """`data` must be exactly one whole request, which keeps the connection open."""
+        """`data` must hold one whole request, which keeps the connection open, and no part of another."""
+        # The parser skips empty lines around a request. They must not be cached as its body.
+        if int(dict(head.scope["headers"]).get(b"content-length", 0)) != len(data) - end:
+            return
         if self.comes_again(key := _key(data, end)):
             head.body_bytes = len(data) - end
             self.known[key] = head
+
+    def memory(self) -> int:
+        """Estimates the bytes that the cached heads hold."""
+        return sum(head.memory for head in self.known.values())
 
     def comes_again(self, key: Hashable) -> bool:
         """Whether an unknown head was seen lately; then there is room for it in `known`."""
@@ -77,6 +93,13 @@ class Heads:
         if len(self.known) >= MOST_HEADS:
             self.known.clear()
         return True
+
+
+def scope_memory(scope: dict[str, Any]) -> int:
+    """Estimates the bytes of memory for the head in an ASGI scope, with what applications derive from it."""
+    fields, query = scope["headers"], scope["query_string"]
+    size = sum(map(len, chain(*fields)), len(scope["raw_path"]) + len(query))
+    return head_memory(size, len(fields) + query.count(b"&"))
 
 
 def _key(data: bytes, end: int) -> tuple[bytes, bytes]:

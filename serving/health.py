@@ -64,11 +64,7 @@ class HealthApp:
 
     async def _refusal(self, scope: Any, path: str) -> tuple[int, str] | None:
         assert self._auth is not None
-        tls = (scope.get("extensions") or {}).get("skiff.tls") or {}
-        headers: dict[str, str] = {}
-        for name, value in ((name.decode("latin-1"), value.decode("latin-1")) for name, value in scope["headers"]):
-            headers[name] = f"{headers[name]}\n{value}" if name in headers else value
-        user = await self._auth.authenticate(headers, tls.get("client_certificate"), tls.get("client_chain") or ())
+        user = await self._auth.authenticate_request(scope)
         if user is None:
             return 401, "Unauthorized"
         verb = str(scope["method"]).lower()

@@ -6,12 +6,9 @@ files have changed, new connections use them within a second, without polling.
 
 import asyncio
 import logging
-import select
 import socket
 import ssl
-import struct
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from contextlib import suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -23,18 +20,16 @@ from uvicorn.config import Config
 
 from component_base.clock import Clock, SystemClock
 from component_base.handshakes import USUAL, Handshakes
+from component_base.listening.listener import Listener, listen
+from component_base.listening.tls import TlsConnection
 from component_base.polling import Polling
-from component_base.tasks import spawn
 from serving import any_certificate
 from serving.protocol import KEEP_ALIVE_SECONDS, ServiceProtocol, ServiceState
-from serving.tls import TlsConnection
 
 log = logging.getLogger(__name__)
 App = Callable[[Any, Any, Any], Awaitable[None]]
 
 RELOAD_SECONDS = 1.0
-#: So many new connections may wait for their turn.
-BACKLOG = 1024
 
 
 def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]]) -> App:
@@ -60,7 +55,7 @@ class HttpServer:
         #: After `start` the actual one, also if 0 was requested.
         self.port = port
         self._clock = clock or SystemClock()
-        self._accepting: asyncio.Task[None] | None = None
+        self._listener: Listener | None = None
         self.state = ServiceState(self._clock)
 
     def protocols(self) -> Callable[[], asyncio.Protocol]:
@@ -87,22 +82,21 @@ class HttpServer:
         """`listener` is the result of `listen`, which is called otherwise. Raises OSError like that."""
         listener = listener or listen(self._address, self.port)
         try:
-            protocols = self.protocols()
-            listener.setblocking(False)  # another process may take a connection first
-            listener.listen(BACKLOG)
+            self._listener = Listener(listener, self.protocols(), self._has_tls, self._accept_delay)
         except BaseException:
             listener.close()
             raise
-        self.port = listener.getsockname()[1]
-        self._accepting = spawn(_accept(listener, protocols, self._has_tls, self.state), f"accept on port {self.port}")
-        self._accepting.add_done_callback(lambda _: listener.close())
+        self.port = self._listener.port
+
+    def _accept_delay(self) -> float:
+        return self.state.accept_delay() if self.state.accept_delay is not None else 0.0
 
     async def stop(self, grace: float = 2.0) -> None:
         """Accepts no new connections; running requests get `grace` seconds, then they are cancelled."""
-        if self._accepting is None:
+        if self._listener is None:
             return
-        self._accepting.cancel()
-        await asyncio.wait([self._accepting])
+        self._listener.close()
+        await asyncio.sleep(0)  # a connection that was just accepted is set up first
         self.state.outbox.flush()
         for connection in list(self.state.connections):
             connection.shutdown()
@@ -210,57 +204,3 @@ class HttpsServer(HttpServer):
             if self._any_certificate:
                 any_certificate.accept(context, self._client_ca_files)
         return context
-
-
-async def _accept(listener: socket.socket, protocols: Callable[[], Any], has_tls: bool, state: ServiceState) -> None:
-    """Takes one connection in each turn of the loop, so that handshakes leave time for requests. Runs for ever.
-
-    When all nodes come at once, those at the head of the queue have given up already. The loop's own server would shake
-    hands with each of them, and so never reach one that still waits.
-    """
-    loop, waiting, undelayed = asyncio.get_running_loop(), asyncio.Event(), 0
-
-    async def begin(connection: socket.socket) -> None:
-        with suppress(OSError):
-            await loop.connect_accepted_socket(protocols, connection)
-
-    try:
-        while True:
-            loop.add_reader(listener, waiting.set)
-            await waiting.wait()
-            if (undelayed := undelayed - 1) < 0 and state.accept_delay and (seconds := state.accept_delay()):
-                loop.remove_reader(listener)
-                await asyncio.sleep(seconds)
-                # The others may hang or be full. So one delay counts for an eighth of the queue (tcpi_unacked).
-                undelayed = struct.unpack("24xI", listener.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 28))[0] // 8
-            waiting.clear()
-            try:
-                for _ in range(BACKLOG):
-                    connection, ended = listener.accept()[0], select.poll()
-                    connection.setblocking(False)
-                    ended.register(connection, getattr(select, "POLLRDHUP", select.POLLHUP))
-                    if not has_tls or not ended.poll(0):  # without TLS, it may have sent all and wait for the answer
-                        spawn(begin(connection), "begin a connection")
-                        break
-                    connection.close()
-            except (BlockingIOError, ConnectionError):
-                continue
-            except OSError as error:  # such as too many open files
-                log.warning("cannot accept connections, again in a second: %s", error)
-                loop.remove_reader(listener)
-                await asyncio.sleep(1.0)
-    finally:
-        loop.remove_reader(listener)
-
-
-def listen(address: str, port: int) -> socket.socket:
-    """Raises OSError with a sentence that names the address if the port cannot be opened."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    listener = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only for these
-    try:
-        listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listener.bind((address, port))
-    except OSError as error:
-        listener.close()
-        raise OSError(error.errno, f"cannot listen on {address}:{port}: {error.strerror}") from error
-    return listener

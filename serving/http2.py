@@ -19,15 +19,17 @@ from component_base.http2.connection import (
     WINDOW_UPDATE,
     ConnectionFault,
     Http2Connection,
-    Http2Stream,
     frame,
 )
 from component_base.http2.headers import CUT, HeaderDecoder, Headers
 from component_base.http2.pings import Keepalive
+from component_base.http2.stream import Http2Stream
+from component_base.listening.guard import guard_of
+from component_base.listening.heads import HEAD_SECONDS, HeadError
 from serving.cycle import App
 from serving.heads import Heads
 from serving.http2_cycle import Http2Cycle, Malformed, scope_of
-from serving.protocol import HEAD_SECONDS, KEEP_ALIVE_SECONDS, ServiceState, about
+from serving.protocol import KEEP_ALIVE_SECONDS, ServiceState, about
 
 #: The largest head, and how much of a body may come before it is read. Upstream has the same window.
 MOST_BYTES: Final = 256 * 1024
@@ -96,6 +98,13 @@ class Http2Protocol(Http2Connection):
         self.pings.stop()  # watches end by themselves
         self._about = about(self.transport) | {"http_version": "2"}
         self.state.connections.add(self)
+        guard = guard_of(transport)
+        if guard is not None:
+            guard.track(self.buffered_bytes)
+
+    def buffered_bytes(self) -> int:
+        answered = [stream.cycle for stream in self.streams.values() if stream.is_answered and stream.cycle]
+        return super().buffered_bytes() + self._heads.memory() + sum([len(cycle.body) for cycle in answered])
 
     def connection_lost(self, error: Exception | None) -> None:
         self.state.connections.discard(self)
@@ -169,8 +178,8 @@ class Http2Protocol(Http2Connection):
         except Malformed:
             self.reset(stream, PROTOCOL_ERROR)
             return
-        except ValueError as error:
-            Http2Cycle.refuse(stream, 400, str(error))
+        except HeadError as error:
+            Http2Cycle.refuse(stream, error.status, str(error))
             return
         if lengths or not ends:  # as HTTP/1.1 says that a body follows
             told = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
@@ -189,6 +198,7 @@ class Http2Protocol(Http2Connection):
         if not stream_id & 1 or not ends or any([name.startswith(":") for name, _ in headers]):
             raise ConnectionFault(PROTOCOL_ERROR, "a stream was used again")
         stream: RequestStream | None = self.streams.get(stream_id)
+        self.count_overhead(1.0)
         if stream is not None:
             stream.ended = True
             self.on_message(stream)

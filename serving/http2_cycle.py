@@ -9,6 +9,7 @@ import httptools
 
 from component_base.http2.connection import INTERNAL_ERROR
 from component_base.http2.headers import OF_CONNECTION, Headers, encode_head
+from component_base.listening.heads import HeadError
 from serving.cycle import BARE, TEXT, App, Cycle, Header
 from serving.heads import MOST_BYTES, Head, Heads
 from serving.protocol import KEEP_ALIVE_SECONDS
@@ -26,7 +27,7 @@ class Malformed(Exception):
 
 
 def scope_of(connection: dict[str, Any], heads: Heads, fields: Headers) -> dict[str, Any]:
-    """A new scope. Raises Malformed, or ValueError with a sentence for the client."""
+    """A new scope. Raises Malformed, or HeadError."""
     head = heads.known.get(fields)
     if head is None:
         head = _parse(connection, fields)
@@ -63,9 +64,11 @@ def _parse(connection: dict[str, Any], fields: Headers) -> Head:
         httptools.HttpRequestParser(None).feed_data(b"%b %b HTTP/1.1\r\n" % (method, url))
         if b" " not in method + url:
             return Head.of(connection, method, url, headers)
+    except HeadError:
+        raise
     except (httptools.HttpParserError, ValueError):
         pass
-    raise ValueError("the request's method or URL cannot be read")
+    raise HeadError(400, "the request's method or URL cannot be read")
 
 
 class Http2Cycle(Cycle):

@@ -7,13 +7,14 @@
 - `scope["extensions"]["skiff.answer"]`, the `Cycle`, for applications that send a complete answer at once.
 - `scope["extensions"]["skiff.notes"]`, a dict shared by all requests of the connection whose heads differ in nothing
   but Content-Length, for what the application has derived from them.
+- `scope["extensions"]["skiff.guard"]` limits the connection until the application calls `mark_authenticated`.
 - The connection is closed if a head is too large or arrives too slowly, or if a body continues after its answer.
 """
 
 import asyncio
 import email.utils
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import chain
 from typing import Any
@@ -21,22 +22,27 @@ from weakref import WeakSet
 
 import httptools
 from uvicorn.config import Config
+from uvicorn.protocols.http.flow_control import FlowControl
 from uvicorn.protocols.http.httptools_impl import STATUS_LINE, HttpToolsProtocol
 from uvicorn.protocols.utils import get_local_addr, get_remote_addr, is_ssl
 from uvicorn.server import ServerState
 
 from component_base import issuers
 from component_base.clock import Clock
+from component_base.listening.guard import REQUEST_BYTES, Guard, guard_of
+from component_base.listening.heads import HEAD_SECONDS, MAX_FIELDS, HeadError, head_memory, too_many_fields
 from component_base.polling import Polling
 from serving.cohorts import Cohorts
 from serving.cycle import App, Cycle, Header, Http1Cycle
-from serving.heads import Head, Heads
+from serving.heads import Head, Heads, scope_memory
 from serving.outbox import Outbox
 
 #: The default of Go's http.Server, which upstream keeps.
 MAX_HEAD_BYTES = 1024 * 1024
-#: Seconds for a request head to arrive, upstream's ReadHeaderTimeout.
-HEAD_SECONDS = 32.0
+#: Parsing stops while so many pipelined requests wait, and so does reading.
+MAX_PIPELINED = 8
+#: The parser cannot be stopped, so it gets input up to the first end of a head after so many bytes.
+_PARSE_BYTES = 1024
 #: How long idle connections stay open: longer than clients keep theirs, so that the client closes first.
 KEEP_ALIVE_SECONDS = 180
 #: After an early answer (413, 431), the rest of the request is read and dropped for this long: closing a connection
@@ -103,6 +109,11 @@ class ServiceState(ServerState):
         self.outbox.unanswered += 1
         if self.outbox.unanswered > self.peak:
             self.peak = self.outbox.unanswered
+        guard: Guard | None = cycle.scope["extensions"]["skiff.guard"]
+        if guard is not None and not guard.is_authenticated:  # the guard decides when it runs
+            cycle.head_memory = scope_memory(cycle.scope)
+            self._begin(cycle, partial(cycle.run_guarded, guard, app), loop, 0)
+            return
         self.cohorts.add(partial(self._begin, cycle, app, loop), self.outbox.unanswered, cycle.scope)
 
     def _begin(self, cycle: Cycle, app: App, loop: asyncio.AbstractEventLoop, cohort: int) -> None:
@@ -129,8 +140,28 @@ def about(transport: asyncio.Transport) -> dict[str, Any]:
         "client": client and (client[0].removeprefix("::ffff:"), client[1]),  # IPv4 at a port for both families
         "scheme": "https" if is_ssl(transport) else "http",
         "root_path": "",
-        "extensions": {"skiff.tls": {"client_certificate": certificate, "client_chain": chain}},
+        "extensions": {
+            "skiff.tls": {"client_certificate": certificate, "client_chain": chain},
+            "skiff.guard": guard_of(transport),
+        },
     }
+
+
+def mark_authenticated(scope: Mapping[str, Any]) -> None:
+    """Frees the request's connection from the budget for unauthenticated clients (docs/listeners.md)."""
+    guard: Guard | None = scope["extensions"].get("skiff.guard") if "extensions" in scope else None
+    if guard is not None and not guard.is_authenticated:
+        guard.authenticate()
+
+
+class PipelineFlow(FlowControl):
+    """Flow control that does not resume reading while earlier input waits to be parsed."""
+
+    unparsed = b""
+
+    def resume_reading(self) -> None:
+        if self.read_paused and not self.unparsed:
+            super().resume_reading()
 
 
 class Upgrade:
@@ -148,6 +179,7 @@ class ServiceProtocol(HttpToolsProtocol):
     """We keep uvicorn's handling of keep-alive and shutdown, and replace its parsing of requests."""
 
     cycle: Cycle | None  # type: ignore[assignment]
+    flow: PipelineFlow
     pipeline: deque[Cycle]  # type: ignore[assignment]
 
     def __init__(
@@ -162,6 +194,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self.outbox = server_state.outbox
         self._about: dict[str, Any] = {}
         self._url = b""
+        self.headers = []
         #: The request whose turn it is. `cycle` is the last one that has arrived, and may wait in `pipeline`.
         self._running: Cycle | None = None
         #: Bytes since the last part of a body or end of a request. The parser tells of a field only when it has ended.
@@ -184,8 +217,24 @@ class ServiceProtocol(HttpToolsProtocol):
 
     def connection_made(self, transport: asyncio.Transport) -> None:  # type: ignore[override]
         super().connection_made(transport)
+        self.flow = PipelineFlow(transport)
         self._about = about(transport)
         self._watch_head()
+        if (guard := guard_of(transport)) is not None:
+            guard.track(self._buffered_bytes)
+
+    def _buffered_bytes(self) -> int:
+        """Estimates the connection's memory, without the running request and the transport's buffer."""
+        queued = sum(REQUEST_BYTES + cycle.memory() for cycle in self.pipeline)
+        if self._running is not None and self._running.task is None:
+            queued += len(self._running.body)
+        partial_head = head_memory(self._head_bytes, len(self.headers))
+        return queued + partial_head + self._heads.memory() + len(self.flow.unparsed) + len(self._untaken)
+
+    def resume_writing(self) -> None:
+        super().resume_writing()
+        if self.pipeline:
+            self.loop.call_soon(self._advance)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._stop_watching_head()
@@ -209,6 +258,10 @@ class ServiceProtocol(HttpToolsProtocol):
         if self._upgrading:
             self._keep(data)
             return
+        if self.flow.unparsed or len(self.pipeline) >= MAX_PIPELINED:
+            self.flow.unparsed += data
+            self.flow.pause_reading()
+            return
         known, end, begun = None, 0, self._begun
         if self._is_between:
             known, end = self._heads.find(data)
@@ -219,30 +272,47 @@ class ServiceProtocol(HttpToolsProtocol):
                 cycle.wake()
                 self._take(cycle)
                 return
-        self._head_bytes += len(data)
         try:
-            self.parser.feed_data(data)
-            if self._head_bytes > MAX_HEAD_BYTES:
-                self._refuse(431, "the request head is too large")
-            if end and self._is_between and self._head is not None and self._begun == begun + 1:
+            self._parse(data)
+            is_one_request = self._is_between and self._begun == begun + 1 and not self.flow.unparsed
+            if end and is_one_request and self._head is not None:
                 self._heads.keep(data, end, self._head)
-        except httptools.HttpParserUpgrade as upgrade:
-            self._upgrading = True
-            self._keep(data[upgrade.args[0] :])
-        except httptools.HttpParserCallbackError:
-            if self._head_bytes > MAX_HEAD_BYTES:
-                self._refuse(431, "the request head is too large")
-            elif b"host" not in dict(self.headers):
-                self._refuse(400, "the request has no Host header")
+        except HeadError as error:
+            self._refuse(error.status, str(error))
+        except httptools.HttpParserCallbackError as error:
+            if isinstance(error.__context__, HeadError):
+                self._refuse(error.__context__.status, str(error.__context__))
             else:
                 self._refuse(400, "the request's URL cannot be read")
         except httptools.HttpParserError:
             self._refuse(400, "the request is not valid HTTP/1.1")
+        self._head = None
         if self._in_head and not self._has_ended:
             if self._head_timer is None:
                 self._watch_head()
         elif self._head_timer is not None:
             self._stop_watching_head()
+
+    def _parse(self, data: bytes) -> None:
+        """Feeds the parser until the pipeline is full. Raises HeadError and httptools.HttpParserError."""
+        start = 0
+        while start < len(data):
+            if len(self.pipeline) >= MAX_PIPELINED:
+                self.flow.unparsed = data[start:]
+                self.flow.pause_reading()
+                return
+            found = data.find(b"\r\n\r\n", start + _PARSE_BYTES)
+            end = len(data) if found < 0 else found + 4
+            self._head_bytes += end - start
+            try:
+                self.parser.feed_data(data[start:end])
+            except httptools.HttpParserUpgrade as upgrade:
+                self._upgrading = True
+                self._keep(data[start + upgrade.args[0] :])
+                return
+            if self._head_bytes > MAX_HEAD_BYTES:
+                raise HeadError(431, "the request head is too large")
+            start = end
 
     def _keep(self, data: bytes) -> None:
         self._untaken += data
@@ -279,6 +349,7 @@ class ServiceProtocol(HttpToolsProtocol):
                 cycle.disconnected = cycle.disconnected or not cycle.response_complete
                 cycle.wake()
         self.pipeline.clear()
+        self.flow.unparsed = b""
 
     # -- Requests
 
@@ -286,8 +357,6 @@ class ServiceProtocol(HttpToolsProtocol):
         self._in_head = True
         self._is_between = False
         self._begun += 1
-        self._url = b""
-        self.headers = []
 
     def on_url(self, url: bytes) -> None:
         self._url += url
@@ -295,14 +364,18 @@ class ServiceProtocol(HttpToolsProtocol):
     def on_header(self, name: bytes, value: bytes) -> None:
         if self._in_head:  # trailers come here, too, but a proxy before us has checked only the headers
             self.headers.append((name.lower(), value))
+            if len(self.headers) > MAX_FIELDS:
+                raise too_many_fields()
 
     def on_headers_complete(self) -> None:
         self._in_head = False
         version = self.parser.get_http_version()
         names = dict(self.headers)
         self._head_bytes = sum(map(len, chain(*self.headers)), len(self._url))
-        if self._head_bytes > MAX_HEAD_BYTES or (b"host" not in names and version == "1.1"):
-            raise ValueError("the head is too large, or has no Host header")
+        if self._head_bytes > MAX_HEAD_BYTES:
+            raise HeadError(431, "the request head is too large")
+        if b"host" not in names and version == "1.1":
+            raise HeadError(400, "the request has no Host header")
         expects = b"expect" in names and any(
             name == b"expect" and value.lower() == b"100-continue" for name, value in self.headers
         )
@@ -316,6 +389,7 @@ class ServiceProtocol(HttpToolsProtocol):
         # A head does not tell the length of a chunked body.
         is_plain = keep_alive and not expects and b"transfer-encoding" not in names
         self._head = head if is_plain else None
+        self._url, self.headers, self._head_bytes = b"", [], 0  # an idle connection must not keep a large head
         self._take(self._cycle(head, extensions, keep_alive, expects))
 
     def _cycle(self, head: Head, extensions: dict[str, Any], keep_alive: bool, expects_continue: bool) -> Cycle:
@@ -329,11 +403,25 @@ class ServiceProtocol(HttpToolsProtocol):
 
     def _take(self, cycle: Cycle) -> None:
         before, self.cycle = self.cycle, cycle
-        if before is None or before.response_complete:
+        if (before is None or before.response_complete) and not self.flow.write_paused:
             self._start(cycle)
         else:
+            cycle.head_memory = scope_memory(cycle.scope)
             self.flow.pause_reading()
             self.pipeline.appendleft(cycle)
+
+    def _advance(self) -> None:
+        """Starts the next pipelined request, once the client has taken the earlier responses."""
+        self.outbox.flush()
+        is_busy = self._running is not None and not self._running.response_complete
+        if is_busy or not self.pipeline or self.flow.write_paused or self.transport.is_closing():
+            return
+        self._start(self.pipeline.pop())
+        if not self.pipeline:
+            unparsed, self.flow.unparsed = self.flow.unparsed, b""
+            self.flow.resume_reading()
+            if unparsed:
+                self.data_received(unparsed)
 
     def _start(self, cycle: Cycle) -> None:
         self._running = cycle
@@ -354,12 +442,12 @@ class ServiceProtocol(HttpToolsProtocol):
     def on_response_complete(self) -> None:
         if self._has_ended or self.transport.is_closing():
             return
+        if self.pipeline:
+            self._advance()
+            return
         self.flow.resume_reading()
         if self.cycle is not None and self.cycle.more_body:
             self.loop.call_later(LINGER_SECONDS, self._end_body, self.cycle)
-        if self.pipeline:
-            self._start(self.pipeline.pop())
-            return
         self._idle_since = self.loop.time()
         if self._idle_timer is None:
             self._idle_timer = self.loop.call_later(self.timeout_keep_alive, self._maybe_idle)
@@ -398,6 +486,7 @@ class ServiceProtocol(HttpToolsProtocol):
     def hand_over(self) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         if self._has_ended or self.transport.is_closing():
             raise ConnectionResetError("the client has gone before its connection was upgraded")
+        mark_authenticated(self._about)  # the application has allowed the session
         cycle, self.cycle, self._running = self.cycle, None, None
         assert cycle is not None
         cycle.disconnected = True  # the request's own code can write nothing more

@@ -24,6 +24,8 @@ from msgspec import Struct
 from apimachinery import errors
 from apiserver.ports import Call, Connector, Objects, Receive, Scope, Send
 from apiserver.request.head import without
+from component_base.free_memory import empty_at_rest
+from component_base.listening.heads import join_fields
 from kinds import resources
 
 App = Callable[[Scope, Receive, Send], Awaitable[None]]
@@ -67,7 +69,7 @@ class Front:
         if not token:
             await _reply(_refused(errors.unauthorized("Log in: there is no session, or it has ended.")), send)
             return
-        known = ("skiff.answer", "skiff.upgrade")  # not the client's certificate, nor notes about the head
+        known = ("skiff.answer", "skiff.upgrade", "skiff.guard")  # not the certificate, nor notes about the head
         extensions = {name: one for name, one in scope.get("extensions", {}).items() if name in known}
         raw: bytes = scope.get("raw_path") or scope["path"].encode()
         changed = {
@@ -135,11 +137,11 @@ def at_service(relay: Connector, objects: Objects) -> Connector:
 
 def _headers(scope: Scope) -> dict[str, str]:
     """By lower-case names. The last value of a repeated header counts, but cookies are joined as in RFC 9113."""
-    found: dict[str, str] = {}
-    for raw_name, raw_value in scope["headers"]:
-        name, value = raw_name.decode("latin-1").lower(), raw_value.decode("latin-1")
-        found[name] = f"{found[name]}; {value}" if name == "cookie" and name in found else value
-    return found
+    joined = join_fields(((name.lower(), value) for name, value in scope["headers"]), "\n")
+    return {
+        name: text.replace("\n", "; ") if name == "cookie" else text.rpartition("\n")[2]
+        for name, text in joined.items()
+    }
 
 
 def _refused(error: errors.StatusError) -> PageResponse:
@@ -260,13 +262,22 @@ def answer(name: str, headers: Mapping[str, str], nonce: str) -> PageResponse:
             (b"cross-origin-opener-policy", b"same-origin"),
             (b"cache-control", b"no-store"),
         ]
-        return PageResponse(200, sent, gzip.decompress(file.packed).replace(b"{nonce}", nonce.encode()))
+        return PageResponse(200, sent, _unpacked(file.packed).replace(b"{nonce}", nonce.encode()))
     sent += [(b"etag", file.tag.encode()), (b"cache-control", b"no-cache")]
     if headers.get("if-none-match") == file.tag:
         return PageResponse(304, sent)
     if "gzip" in headers.get("accept-encoding", ""):
         return PageResponse(200, [*sent, (b"content-encoding", b"gzip")], file.packed)
-    return PageResponse(200, sent, gzip.decompress(file.packed))
+    return PageResponse(200, sent, _unpacked(file.packed))
+
+
+@lru_cache(128)
+def _unpacked(packed: bytes) -> bytes:
+    """Returns the one copy of a file that all responses without gzip share."""
+    return gzip.decompress(packed)
+
+
+empty_at_rest(_unpacked.cache_clear)
 
 
 @lru_cache(1)

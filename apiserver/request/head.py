@@ -5,7 +5,6 @@ If a client sends the same head again, it is not parsed again: `serving/protocol
 
 from base64 import b64decode
 from collections.abc import Awaitable, Callable, Iterable
-from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import parse_qsl
 
@@ -16,6 +15,8 @@ from apimachinery.patch import managed
 from apimachinery.resources import ResourceInfo
 from apimachinery.selectors import parse_fields
 from apiserver.ports import Credentials, Scope
+from component_base.listening.heads import join_fields
+from component_base.short_texts import cached_if_short
 
 if TYPE_CHECKING:
     from apiserver.request.metrics import Series
@@ -28,10 +29,7 @@ class RequestHead:
     """Shared by all requests with the same head: never change it."""
 
     def __init__(self, scope: Scope) -> None:
-        headers: dict[str, str] = {}
-        for raw_name, raw_value in scope["headers"]:
-            name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
-            headers[name] = f"{headers[name]}\n{value}" if name in headers else value
+        headers = join_fields(scope["headers"], "\n")
         headers.pop("content-length", None)  # each request has its own
         #: Lower-case names; values of repeated headers are joined by line breaks, which no value can contain.
         self.headers = headers
@@ -77,7 +75,7 @@ class RequestHead:
         found = self._forms.get((watch, tables, listed))
         if found is None:
             accept = self.headers.get("accept", "").replace("\n", ",")
-            found = negotiate(accept, watch, self.wants_pretty, tables, listed)
+            found = negotiate(accept, watch=watch, pretty=self.wants_pretty, tables=tables, listed=listed)
             self._forms[watch, tables, listed] = found
         return found
 
@@ -132,6 +130,8 @@ class Route(NamedTuple):
 _VERBS = {"POST": "create", "GET": "get", "HEAD": "get", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
 #: After the name of a namespace, these are subresources of the namespace itself, not resources within it.
 _NAMESPACE_SUBRESOURCES = ("status", "finalize")
+#: A longer field selector is not parsed before authentication, and so needs the permission for all names.
+_MAX_NAME_SELECTOR = 4096
 
 
 class RequestTarget(Struct):
@@ -186,7 +186,7 @@ def _resource(
 
 def selected_name(field_selector: str) -> str:
     """The one name that the selector `metadata.name=x` allows: a user may have rights for that name only."""
-    if "metadata.name" not in field_selector:
+    if "metadata.name" not in field_selector or len(field_selector) > _MAX_NAME_SELECTOR:
         return ""
     try:
         fields = parse_fields(field_selector)
@@ -223,9 +223,9 @@ class Representation(Struct, frozen=True):
 PLAIN = Representation()
 
 
-@lru_cache(maxsize=256)
+@cached_if_short(256)
 def negotiate(
-    accept: str, watch: bool = False, pretty: bool = False, tables: bool = True, listed: bool = False
+    accept: str, *, watch: bool = False, pretty: bool = False, tables: bool = True, listed: bool = False
 ) -> Representation:
     """The first clause of the header that the server can fulfil. Raises StatusError 406.
 
@@ -255,7 +255,7 @@ def negotiate(
     raise errors.not_acceptable((JSON, PROTOBUF) if watch and wants_yaml else _SUPPORTED)  # only lists have YAML
 
 
-@lru_cache(maxsize=64)
+@cached_if_short(64)
 def takes_gzip(encodings: str) -> bool:
     """Whether the text of an `Accept-Encoding` header allows gzip."""
     return any(name in ("gzip", "x-gzip") and quality > 0 for name, quality, _ in clauses(encodings))

@@ -6,6 +6,7 @@ Requests with the same head share their counter, so that most need no lookup.
 from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
 
+from apiserver.ports import ANONYMOUS
 from apiserver.request.exchange import Exchange
 from apiserver.request.head import RequestHead
 from apiserver.storage.store import SECONDS
@@ -83,7 +84,12 @@ def record(exchange: Exchange, seconds: float) -> None:
         dry_run = exchange.request_head.query.get("dryRun", "")
         key = (key_of(exchange.request_head), dry_run if dry_run in ("", "All") else "invalid")
         series = _series.get(key)
-        if series is None and status not in (401, 403, 404) and len(_series) < MAX_KEYS:
+        if (
+            series is None
+            and status not in (401, 403, 404)
+            and _may_add_labels(exchange, status)
+            and len(_series) < MAX_KEYS
+        ):
             series = _series[key] = Series(key[0][0])
         if series is None:
             return
@@ -94,6 +100,11 @@ def record(exchange: Exchange, seconds: float) -> None:
         series.exclude(seconds, elsewhere)
     if series.sizes is not None:
         series.sizes.observe(exchange.size if series.is_read else exchange.body_size)
+
+
+def _may_add_labels(exchange: Exchange, status: int) -> bool:
+    """Returns False if an anonymous client may have invented the resource: label values are kept for ever."""
+    return exchange.user is not ANONYMOUS or not exchange.target.resource or 0 < status < 400
 
 
 def key_of(head: RequestHead) -> Key:
@@ -115,7 +126,7 @@ def key_of(head: RequestHead) -> Key:
 def terminated(exchange: Exchange, code: int) -> None:
     """Counts a request that the server ended to protect itself: too many requests, or one that took too long."""
     key = (key_of(exchange.request_head), code)
-    if key in _terminations or len(_terminations) < MAX_KEYS:
+    if key in _terminations or (_may_add_labels(exchange, code) and len(_terminations) < MAX_KEYS):
         _terminations[key] = _terminations.get(key, 0) + 1
 
 

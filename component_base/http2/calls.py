@@ -8,8 +8,8 @@ from google.protobuf.descriptor import MethodDescriptor
 
 from component_base import rpc
 from component_base.distribution import Distribution
-from component_base.http2.connection import Http2Stream
 from component_base.http2.headers import Headers
+from component_base.http2.stream import Http2Stream
 from component_base.rpc import Code
 
 if TYPE_CHECKING:

@@ -32,11 +32,11 @@ from component_base.http2.connection import (
     REFUSED_STREAM,
     WHOLE,
     Http2Connection,
-    Http2Stream,
     frame,
 )
 from component_base.http2.headers import Headers
 from component_base.http2.pings import Keepalive
+from component_base.http2.stream import Http2Stream
 from component_base.http2.streaming import Take, responses_of
 from component_base.rpc import ClientTls, Code, RpcError
 from component_base.tasks import spawn

@@ -6,11 +6,11 @@ Everything written in one turn of the event loop is sent at its end, so that cal
 import asyncio
 import logging
 import struct
-from collections import deque
 from typing import Any, Final, cast
 
 from component_base.http2.headers import HeaderDecoder, HeaderError, Headers
 from component_base.http2.pings import Keepalive, Pings
+from component_base.http2.stream import Http2Stream
 
 log = logging.getLogger(__name__)
 
@@ -53,6 +53,13 @@ _MESSAGE_HEAD: Final = struct.Struct(">BHBBIBI").pack
 _SETTING: Final = struct.Struct(">HI")
 _FLUSH_BYTES: Final = 256 * 1024
 _RESETS_PER_SECOND: Final = 1000
+#: Frames that carry no request or data, while nothing else moves: so many at once, and so many a second from then on.
+_OVERHEAD_BURST: Final = 1000
+_OVERHEAD_PER_SECOND: Final = 100
+#: Window updates and ends of streams count less: one for each of many streams may come at once.
+_LIGHT_WEIGHT: Final = 0.1
+#: Decoding a header block takes many times its size.
+_BLOCK_FACTOR: Final = 16
 
 
 def frame(kind: int, flags: int, stream_id: int, payload: bytes = b"") -> bytes:
@@ -72,50 +79,6 @@ def _unpadded(payload: bytes) -> bytes:
     if not payload or payload[0] >= len(payload):
         raise ConnectionFault(PROTOCOL_ERROR, "more padding than there is room for")
     return payload[1 : len(payload) - payload[0]]
-
-
-class Http2Stream:
-    """One call. Its messages arrive in `messages`; once `ended` is set, no more follow."""
-
-    __slots__ = (
-        "_arrival", "begun", "ended", "id", "is_held", "messages", "room", "tail", "uncredited", "unsent", "window",
-    )  # fmt: skip
-
-    #: Whether the body is plain bytes instead of gRPC messages.
-    is_plain = False
-
-    def __init__(self, stream_id: int, window: int) -> None:
-        self.id = stream_id
-        self.window = window
-        #: What has arrived of the next message.
-        self.begun = bytearray()
-        self.messages: deque[bytes] = deque()
-        self.ended = False
-        self.uncredited = 0
-        #: Whether the reader of a plain stream has enough to do.
-        self.is_held = False
-        self.unsent: deque[memoryview] = deque()
-        self.tail = b""
-        self.room: asyncio.Event | None = None
-        self._arrival: asyncio.Future[None] | None = None
-
-    def arrived(self) -> None:
-        """Wakes the code that waits in `wait`."""
-        arrival = self._arrival
-        if arrival is not None and not arrival.done():
-            arrival.set_result(None)
-
-    async def wait(self) -> None:
-        """Returns when something arrives."""
-        self._arrival = asyncio.get_running_loop().create_future()
-        try:
-            await self._arrival
-        finally:
-            self._arrival = None
-
-    def sent(self) -> None:
-        if self.room is not None:
-            self.room.set()
 
 
 class Http2Connection(asyncio.Protocol):
@@ -155,6 +118,11 @@ class Http2Connection(asyncio.Protocol):
         self.takes_whole = False
         self._resets = 0.0
         self._reset_at = 0.0
+        self._overhead = 0.0
+        self._overhead_at = 0.0
+        #: The sum of the peer's updates to the connection's window, and `count_overhead`'s last sign of progress.
+        self._granted = 0
+        self._progress = 0
         self.has_answered = False
         self._last_id = 0
         self.bytes_received = 0
@@ -276,6 +244,8 @@ class Http2Connection(asyncio.Protocol):
     def _control(self, kind: int, flags: int, stream_id: int, payload: bytes) -> None:
         if len(payload) != _SIZES.get(kind, len(payload)) or (kind == SETTINGS and len(payload) % 6):
             raise ConnectionFault(FRAME_SIZE_ERROR, "a frame has not the size of its kind")
+        if kind != RST_STREAM:
+            self.count_overhead(_LIGHT_WEIGHT if kind == WINDOW_UPDATE else 1.0)
         if kind == WINDOW_UPDATE:
             self._window_update(stream_id, payload)
         elif kind == PING:
@@ -307,6 +277,24 @@ class Http2Connection(asyncio.Protocol):
         if self._resets > 2 * _RESETS_PER_SECOND:
             raise ConnectionFault(ENHANCE_YOUR_CALM, "too many calls were reset or refused, or settings changed")
 
+    def count_overhead(self, weight: float) -> None:
+        """Counts a frame without a request or data, and raises ConnectionFault for a flood of them.
+
+        Go's gRPC pings after nearly every message, so new streams and data in either direction reset the count.
+        """
+        now, progress = self._loop.time(), self._last_id + self._uncredited + self._granted - self._window
+        left = self._overhead - (now - self._overhead_at) * _OVERHEAD_PER_SECOND
+        self._overhead = weight + (max(0.0, left) if progress == self._progress else 0.0)
+        self._overhead_at, self._progress = now, progress
+        if self._overhead > _OVERHEAD_BURST:
+            raise ConnectionFault(ENHANCE_YOUR_CALM, "too many control frames or empty frames")
+
+    def buffered_bytes(self) -> int:
+        """Estimates the connection's memory, without running handlers and the transport's buffer."""
+        block = 0 if self._block is None else _BLOCK_FACTOR * len(self._block[2])
+        streams: int = sum([stream.memory() for stream in self.streams.values()])
+        return len(self._buffer) + block + self._decoder.memory() + self._out_bytes + streams
+
     def _continuation(self, flags: int, payload: bytes) -> None:
         if self._block is None:
             raise ConnectionFault(PROTOCOL_ERROR, "a continuation of nothing")
@@ -325,6 +313,8 @@ class Http2Connection(asyncio.Protocol):
             self.write(frame(WINDOW_UPDATE, 0, 0, self._uncredited.to_bytes(4, "big")))
             self._uncredited = 0
         stream = self.streams.get(stream_id)
+        if not size and (stream is None or stream.ended or not flags & END_STREAM):
+            self.count_overhead(_LIGHT_WEIGHT if flags & END_STREAM else 1.0)
         if stream is None:
             return
         if flags & PADDED:
@@ -384,6 +374,7 @@ class Http2Connection(asyncio.Protocol):
                     self._pump(stream)
             return
         self._window += more
+        self._granted += more
         if self._window > _MAX_WINDOW:
             raise ConnectionFault(FLOW_CONTROL_ERROR, "the window has overflown")
         if self._window == more:

@@ -12,6 +12,7 @@ from hpack.hpack import encode_integer
 from hpack.table import HeaderTable
 
 from component_base.http2 import huffman
+from component_base.listening.heads import MAX_FIELDS
 
 Headers = tuple[tuple[str, str], ...]
 
@@ -29,6 +30,9 @@ _CACHED_BLOCKS: Final = 128
 MAX_HEADER_BYTES: Final = 64 * 1024
 #: Headers beyond this are not even read to their end.
 _HOPELESS_BYTES: Final = 4 * 1024 * 1024
+_HOPELESS_FIELDS: Final = 10 * MAX_FIELDS
+#: The largest block that is cached, and the most fields in it.
+_CACHED_BYTES, _CACHED_FIELDS = 2048, 32
 _KEPT_TEXT: Final = 1024
 #: The last header of those that were too large; values are cut.
 CUT: Final = ("", "")
@@ -57,16 +61,23 @@ class HeaderDecoder:
             headers = self._decode(block)
         except (IndexError, ValueError, HPACKError) as error:
             raise HeaderError(f"malformed header block: {error}") from None
-        if self._cached_blocks and not self._changes and headers[-1:] != (CUT,):
+        is_small = len(block) <= _CACHED_BYTES and len(headers) <= _CACHED_FIELDS
+        if self._cached_blocks and is_small and not self._changes and headers[-1:] != (CUT,):
             if len(self._known) >= self._cached_blocks:
                 self._known.clear()
             self._known[block] = headers
         return headers
 
+    def memory(self) -> int:
+        """Estimates the bytes that the cached blocks hold."""
+        return len(self._known) * 4 * _CACHED_BYTES
+
     def _decode(self, block: bytes) -> Headers:
         headers: list[tuple[str, str]] = []
         position, end, total = 0, len(block), 0
         while position < end:
+            if len(headers) + self._changes > _HOPELESS_FIELDS:
+                raise ValueError("too many headers")
             first = block[position]
             if first & 0x80:
                 index, position = _integer(block, position, 7)
@@ -90,7 +101,8 @@ class HeaderDecoder:
                 raise ValueError("headers are too large")
             headers.append(header)
         # The trouble of one call: all others still need the table that follows from it.
-        if total > min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end):  # only repeats unfold to more
+        most_bytes = min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end)  # only repeats unfold to more
+        if total > most_bytes or len(headers) > MAX_FIELDS:
             return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), CUT)
         return tuple(headers)
 

@@ -10,7 +10,7 @@ import logging
 import socket
 import ssl
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import aclosing
 from functools import partial
 from typing import Any, Final, cast
@@ -41,6 +41,10 @@ from component_base.http2.headers import CUT, Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.plain import Exchange, Http1, ServePlain, not_found
 from component_base.http2.streaming import each_of
+from component_base.listening.guard import Guard, guard_of
+from component_base.listening.heads import head_memory
+from component_base.listening.listener import BACKLOG, Listener
+from component_base.listening.tls import TlsConnection
 from component_base.polling import Polling
 from component_base.rpc import Code, RpcError, RpcService, ServerTls
 from component_base.tasks import spawn
@@ -56,6 +60,7 @@ _OK_HEAD: Final = frame(HEADERS, END_HEADERS | END_STREAM, 0, _OK)[:5]
 _LONGEST: Final = 1e7
 _LONGEST_TEXT: Final = 6000
 _MAX_STREAMS: Final = 20_000
+_MAX_UNAUTHENTICATED_STREAMS: Final = 100
 #: A client's connection usually has so many long streams: a watch, a lease.
 _FEW_STREAMS: Final = 2
 _UNITS: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e-9}
@@ -71,6 +76,8 @@ class ServerConnection(Http2Connection):
         self._begun_by: Headers = ()
         self._words = ("", "", "", "")
         self.peer_certificate: bytes | None = None
+        #: None once the client has authenticated.
+        self.guard: Guard | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         tls = transport.get_extra_info("ssl_object")
@@ -81,12 +88,27 @@ class ServerConnection(Http2Connection):
                 peer = f"{name[0]}:{name[1]}" if isinstance(name, tuple) else "unix:"
                 log.warning("a connection from %s is refused: its certificate is not one that is admitted here", peer)
                 cast(asyncio.Transport, transport).abort()
+        guard = guard_of(transport)
+        if guard is not None and self.peer_certificate is not None:  # TLS has verified it
+            guard.authenticate()
+        elif guard is not None:
+            self.guard = guard
+            guard.track(self.buffered_bytes)
         self._host.connections.add(self)
         connection = transport.get_extra_info("socket")
-        if connection is not None and connection.family != socket.AF_UNIX:
+        if connection is not None and not transport.is_closing() and connection.family != socket.AF_UNIX:
             # TCP keep-alive is the only way to notice that an idle HTTP/1.1 client has lost power.
             connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         super().connection_made(transport)
+
+    def buffered_bytes(self) -> int:
+        return super().buffered_bytes() + (0 if self._http1 is None else self._http1.memory())
+
+    def check_credentials(self, headers: Mapping[str, str]) -> None:
+        """Frees the connection from the budget for unauthenticated clients if the host accepts a call's headers."""
+        if self.guard is not None and self._host.methods and self._host.authenticates(headers):
+            self.guard.authenticate()
+            self.guard = None
 
     def connection_lost(self, error: Exception | None) -> None:
         self._host.connections.discard(self)
@@ -107,6 +129,8 @@ class ServerConnection(Http2Connection):
             self.transport.resume_reading()
 
     def data_received(self, data: bytes) -> None:
+        if self.is_closed or self.transport.is_closing():
+            return
         if self._greeted:
             super().data_received(data)
             return
@@ -124,7 +148,8 @@ class ServerConnection(Http2Connection):
             self._out.clear()
             self.pings.stop()
             self._http1 = Http1(self, self._host.plain, 2 * self._max_message)
-            self._http1.data_received(self._greeting)
+            first, self._greeting = self._greeting, b""
+            self._http1.data_received(first)
 
     def flush(self) -> None:
         # Write nothing before the peer has shown that it speaks HTTP/2.
@@ -134,15 +159,30 @@ class ServerConnection(Http2Connection):
     # -- Calls
 
     def on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
+        if self.guard is not None and (":method", "POST") in headers:  # calls, also those in JSON
+            self.check_credentials(dict(headers))
+        self._on_headers(stream_id, headers, ends)
+        if self.guard is None:
+            return
+        self._begun_by, self._words = (), ("", "", "", "")  # an idle connection must not keep a large head
+        stream = self.streams.get(stream_id)
+        if stream is None:
+            self.count_waste()
+        else:
+            stream.head_memory += head_memory(sum([len(name) + len(value) for name, value in headers]), len(headers))
+
+    def _on_headers(self, stream_id: int, headers: Headers, ends: bool) -> None:
         call = self.streams.get(stream_id)
         if call is not None:
+            self.count_overhead(1.0)
             call.ended = True
             self.on_message(call)
             return
         if stream_id <= self._last_id or not stream_id & 1:
             raise ConnectionFault(PROTOCOL_ERROR, "a stream was used again")
         self._last_id = stream_id
-        if len(self.streams) >= _MAX_STREAMS or self._host.is_stopping or headers[-1:] == (CUT,):
+        most_streams = _MAX_STREAMS if self.guard is None else _MAX_UNAUTHENTICATED_STREAMS
+        if len(self.streams) >= most_streams or self._host.is_stopping or headers[-1:] == (CUT,):
             code = ENHANCE_YOUR_CALM if headers[-1:] == (CUT,) else REFUSED_STREAM
             self.write(frame(RST_STREAM, 0, stream_id, code.to_bytes(4, "big")))
             return
@@ -304,7 +344,10 @@ class ServerConnection(Http2Connection):
                 await self._serve_stream(call, method.call(request, call))
                 self.finish(call, Code.OK, "")
             else:
-                response = await method.call(request, call)
+                if self.guard is None or method.streams_in:
+                    response = await method.call(request, call)
+                else:
+                    response = await self.guard.run(partial(method.call, request, call), request.ByteSize)
                 self.respond(call, response if isinstance(response, bytes) else response.SerializeToString())
         except asyncio.CancelledError:
             self.finish(call, Code.CANCELLED, "the call was cancelled")
@@ -413,6 +456,8 @@ class Http2Host:
         self.keepalive = keepalive or Keepalive()
         self.plain = plain
         self.admits = admits
+        #: Whether the headers of a call have valid credentials, or need none. It only decides about budgets.
+        self.authenticates: Callable[[Mapping[str, str]], bool] = lambda headers: True
         self.is_stopping = False
         #: Hears of the calls that come in one frame.
         self.polling: Polling | None = None
@@ -421,7 +466,7 @@ class Http2Host:
         self.offer(services)
         self._past_traffic = (0, 0)
         self._listeners: list[tuple[socket.socket, ssl.SSLContext | None]] = []
-        self._servers: list[asyncio.Server] = []
+        self._servers: list[asyncio.Server | Listener] = []
 
     def offer(self, services: Sequence[RpcService]) -> None:
         for service in services:
@@ -459,7 +504,13 @@ class Http2Host:
     async def start(self) -> None:
         loop, accept = asyncio.get_running_loop(), partial(ServerConnection, self)
         for listener, tls in self._listeners:
-            self._servers.append(await loop.create_server(accept, sock=listener, ssl=tls, backlog=1024))
+            protocols: Callable[[], asyncio.Protocol] = accept
+            if tls is not None:
+                protocols = partial(TlsConnection, tls, lambda agreed: accept())
+            if listener.family == socket.AF_UNIX:  # only its owner can connect
+                self._servers.append(await loop.create_server(protocols, sock=listener, backlog=BACKLOG))
+            else:
+                self._servers.append(Listener(listener, protocols, tls is not None))
 
     def cut_off(self) -> None:
         """Lets no byte leave from now on, not even of answers that wait to be sent; `stop` does the rest."""

@@ -9,15 +9,17 @@ import logging
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
+from functools import partial
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 import httptools
 
 from component_base.http2 import headers as hpack
-from component_base.http2.connection import Http2Stream
 from component_base.http2.headers import Headers
+from component_base.http2.stream import Http2Stream
 from component_base.http2.streaming import parts_of
+from component_base.listening.heads import MAX_FIELDS, Field, HeadError, head_memory, too_many_fields, validate_head
 from component_base.tasks import spawn
 
 if TYPE_CHECKING:
@@ -43,6 +45,11 @@ class PlainRequest:
     is_tls: bool = False
     peer_certificate: bytes | None = None
 
+    def memory(self) -> int:
+        """Estimates the bytes that the request holds."""
+        fields = sum([len(name) + len(value) for name, value in self.headers.items()])
+        return head_memory(len(self.path) + len(self.query) + fields, len(self.headers)) + len(self.body)
+
 
 @dataclass(frozen=True, slots=True)
 class PlainResponse:
@@ -67,8 +74,11 @@ def _request(
     return PlainRequest(method, path, query, headers, body, is_tls, connection.peer_certificate)
 
 
-async def _served(serve: ServePlain, request: PlainRequest) -> PlainResponse:
+async def _served(connection: "ServerConnection", serve: ServePlain, request: PlainRequest) -> PlainResponse:
     try:
+        if connection.guard is not None:
+            size = request.memory()
+            return await connection.guard.run(partial(serve, request), lambda: size)
         return await serve(request)
     except Exception:  # the request boundary
         log.exception("%s %s failed", request.method, request.path)
@@ -101,7 +111,8 @@ class Exchange(Http2Stream):
     async def _answer(self, connection: "ServerConnection", serve: ServePlain) -> None:
         told = dict(self._headers)
         method = told.get(":method", "")
-        response = await _served(serve, _request(connection, method, told.get(":path", ""), told, bytes(self.begun)))
+        request = _request(connection, method, told.get(":path", ""), told, bytes(self.begun))
+        response = await _served(connection, serve, request)
         lines = ((":status", str(response.status)), ("content-type", response.content_type))
         more = tuple((name.lower(), value) for name, value in response.headers)
         connection.send_headers(self.id, hpack.encode(lines + more), False)
@@ -123,7 +134,11 @@ class Http1:
         self._parser: httptools.HttpRequestParser | None = httptools.HttpRequestParser(self)
         self._target = b""
         self._headers: dict[str, str] = {}
+        self._fields: list[Field] = []
         self._body = bytearray()
+        #: Estimated memory of the requests in the queue.
+        self._queued_bytes = 0
+        #: Bytes since the last part of a body or end of a head: trailers have the same limit as heads.
         self._head_bytes = 0
         self._is_in_head = True
         self._is_over = False
@@ -133,16 +148,24 @@ class Http1:
     def data_received(self, data: bytes) -> None:
         if self._is_over or self._parser is None:
             return
-        if self._is_in_head:
-            self._head_bytes += len(data)
+        self._head_bytes += len(data)
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserUpgrade:
             self._end(400, b"no protocol to upgrade to is spoken here\n")
-        except httptools.HttpParserError:
-            self._end(400, b"that is no HTTP\n")
-        if self._is_in_head and self._head_bytes > _MAX_HEAD:
+        except httptools.HttpParserError as error:
+            cause = error.__context__
+            if isinstance(cause, HeadError):
+                self._end(cause.status, f"{cause}\n".encode())
+            else:
+                self._end(400, b"that is no HTTP\n")
+        if self._head_bytes > _MAX_HEAD:
             self._end(431, b"the head of the request is too large\n")
+
+    def memory(self) -> int:
+        """Estimates the bytes that incomplete and queued requests hold."""
+        head = self._head_bytes + len(self._target) + sum([len(name) + len(value) for name, value in self._fields])
+        return head_memory(head, len(self._fields)) + len(self._body) + self._queued_bytes
 
     def close(self) -> None:
         """Breaks reference cycles, so that the memory is freed at once and not by the garbage collector."""
@@ -152,33 +175,39 @@ class Http1:
 
     # -- Called by the parser
 
-    def on_message_begin(self) -> None:
-        self._target, self._headers, self._body = b"", {}, bytearray()
-
     def on_url(self, url: bytes) -> None:
         self._target += url
 
     def on_header(self, name: bytes, value: bytes) -> None:
-        self._headers[name.decode("latin-1").lower()] = value.decode("latin-1")
+        if self._is_in_head:  # trailers come here, too
+            self._fields.append((name.lower(), value))
+            if len(self._fields) > MAX_FIELDS:
+                raise too_many_fields()
 
     def on_headers_complete(self) -> None:
         self._is_in_head, self._head_bytes = False, 0
+        validate_head(self._target, self._fields)
+        self._headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in self._fields}
+        if self._parser is not None and self._parser.get_method() == b"POST":  # a call in JSON
+            self._connection.check_credentials(self._headers)
         if self._headers.get("expect", "").lower() == "100-continue":
             self._connection.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")
 
     def on_body(self, body: bytes) -> None:
+        self._head_bytes = 0
         self._body += body
         if len(self._body) > self._max_body:
-            self._end(413, b"the request is too large\n")
+            raise HeadError(413, "the request is too large")
 
     def on_message_complete(self) -> None:
         self._is_in_head = True
         assert self._parser is not None, "it is what calls this"
-        if self._requests.qsize() >= _MAX_WAITING:
-            self._end(503, b"too many requests wait for their answers\n")
-            return
+        if self._requests.qsize() >= _MAX_WAITING or self._queued_bytes > self._max_body:
+            raise HeadError(503, "too many requests wait for their responses")
         method, target = self._parser.get_method().decode("latin-1"), self._target.decode("latin-1")
         request = _request(self._connection, method, target, self._headers, bytes(self._body))
+        self._target, self._fields, self._headers, self._body = b"", [], {}, bytearray()
+        self._queued_bytes += request.memory()
         self._requests.put_nowait((request, self._parser.should_keep_alive()))
 
     # -- Answers
@@ -201,22 +230,27 @@ class Http1:
             self._connection.close()
 
     async def _answer_for_ever(self) -> None:
-        goes_on = True
-        while goes_on:
-            request, goes_on = await self._requests.get()
-            response = await _served(self._serve, request)
-            if isinstance(response.body, bytes):
-                self._write_head(response, f"Content-Length: {len(response.body)}", goes_on)
-                if request.method != "HEAD":
-                    self._connection.transport.write(response.body)
-                continue
-            self._write_head(response, "Transfer-Encoding: chunked", goes_on)
-            async with aclosing(parts_of(response.body, request.method)) as parts:
-                async for part in parts:
-                    self._connection.transport.write(b"%x\r\n%b\r\n" % (len(part), part))
-                    await self._connection.writable()
-            self._connection.transport.write(b"0\r\n\r\n")
+        while await self._answer_next():
+            await self._connection.writable()
         self._connection.close()
+
+    async def _answer_next(self) -> bool:
+        """Responds to the next request; returns whether the connection stays open."""
+        request, goes_on = await self._requests.get()
+        self._queued_bytes -= request.memory()
+        response = await _served(self._connection, self._serve, request)
+        if isinstance(response.body, bytes):
+            self._write_head(response, f"Content-Length: {len(response.body)}", goes_on)
+            if request.method != "HEAD":
+                self._connection.transport.write(response.body)
+            return goes_on
+        self._write_head(response, "Transfer-Encoding: chunked", goes_on)
+        async with aclosing(parts_of(response.body, request.method)) as parts:
+            async for part in parts:
+                self._connection.transport.write(b"%x\r\n%b\r\n" % (len(part), part))
+                await self._connection.writable()
+        self._connection.transport.write(b"0\r\n\r\n")
+        return goes_on
 
     def _write_head(self, response: PlainResponse, length: str, goes_on: bool) -> None:
         lines = [f"HTTP/1.1 {response.status} {_PHRASES.get(response.status, '')}"]

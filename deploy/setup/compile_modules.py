@@ -32,7 +32,7 @@ from component_base.compiled import FOLDER, MANIFEST, ROOT, checksum, prefer
 
 HOT = {
     "component_base": ("deadlines", "distribution", "varints"),
-    "component_base/http2": ("calls", "channel", "connection", "headers", "host", "plain"),
+    "component_base/http2": ("calls", "channel", "connection", "headers", "host", "plain", "stream"),
     "etcd_raft/front/server": ("access",),
     "etcd_raft/member": ("node", "proposals", "reads", "replica"),
     "etcd_raft/raft": ("core", "following", "leading", "log", "progress", "quorum", "rawnode", "reading", "voting"),

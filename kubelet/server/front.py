@@ -92,9 +92,7 @@ class Guard:
             await self._app(scope, receive, send)
 
     async def _refusal(self, scope: Any) -> tuple[int, str] | None:
-        headers = {k.decode("latin-1"): v.decode("latin-1") for k, v in scope["headers"]}
-        tls = scope.get("extensions", {}).get("skiff.tls", {})
-        user = await self._auth.authenticate(headers, tls.get("client_certificate"), tls.get("client_chain") or ())
+        user = await self._auth.authenticate_request(scope)
         if user is None:
             return 401, "Unauthorized"
         verb = VERBS.get(scope["method"], "get")

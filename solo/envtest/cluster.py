@@ -10,10 +10,11 @@ from apiserver import options
 from apiserver.authn.options import client_ca_files
 from component_base import logs
 from component_base.flags import fail
+from component_base.listening.listener import listen
 from component_base.tasks import spawn
 from etcd_raft.store.machine import StoreMachine
 from serving import upstreams_flags
-from serving.host import HttpsServer, listen
+from serving.host import HttpsServer
 from solo import kept as keeping
 from solo.clock import ClusterClock
 from solo.control_plane import ControlPlane, forget_garbage

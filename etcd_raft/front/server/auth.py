@@ -1,18 +1,32 @@
 """The Auth service: users, roles, and tokens for users who give their password."""
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
 from component_base.rng import Rng
 from component_base.rpc import CallContext
+from component_base.tasks import to_thread_to_the_end
 from component_base.varints import sized
 from etcd_raft.front.server.access import Access, unary
+from etcd_raft.ports import EtcdError
 from etcd_raft.store import requests
-from etcd_raft.store.auth.accounts import ROOT
-from etcd_raft.store.auth.credentials import hash_password, is_password
+from etcd_raft.store.auth.accounts import ROOT, Accounts
+from etcd_raft.store.auth.credentials import Tokens, hash_password, is_password
+from etcd_raft.store.auth.signed import SignedTokens
 from etcd_raft.store.refusals import refused
 from skiff_pb.etcd import rpc_pb2
+
+
+def is_authenticated(accounts: Accounts, tokens: Tokens | SignedTokens, headers: Mapping[str, str]) -> bool:
+    """Returns whether a call has a valid token, or authentication is off and every client may do everything."""
+    if not accounts.is_enabled:
+        return True
+    try:
+        tokens.caller(headers.get("token") or headers.get("authorization", "").removeprefix("Bearer "))
+    except EtcdError:
+        return False
+    return True
 
 
 def _logged(name: str) -> Callable[..., Awaitable[bytes]]:
@@ -36,6 +50,8 @@ class AuthService:
     def __init__(self, access: Access, rng: Rng) -> None:
         self.access = access
         self._rng = rng
+        #: Anybody can have a password checked, which takes 16 MB and a core.
+        self._checking = asyncio.Lock()
 
     async def change(self, name: str, request: Any, context: CallContext) -> bytes:
         change = requests.AuthChange(name, request.SerializeToString())
@@ -61,7 +77,8 @@ class AuthService:
             user, revision = accounts.users.get(request.name), accounts.revision
             # Takes the same time for unknown users, so that clients cannot find out which users exist.
             hashed = user.password if user is not None and user.password else "scrypt$$"
-            is_right = await asyncio.to_thread(is_password, request.password, hashed)
+            async with self._checking:
+                is_right = await to_thread_to_the_end(is_password, request.password, hashed)
             if user is None or not user.password or not is_right:
                 raise refused("authentication failed, invalid user ID or password")
             token = tokens.issue(user.name, revision)

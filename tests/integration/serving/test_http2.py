@@ -351,7 +351,7 @@ async def test_one_requests_trouble_leaves_the_connection_to_the_others(site: Si
     await (await get(client, "/watch")).chunk()
     with pytest.raises(ValueError, match="line break"):
         await client.send("GET", "/", {"a": "two\nlines"}, None, 20)
-    assert await (await get(client, "/" + "a" * 300_000)).body() == b"ok"
+    assert await (await get(client, "/?" + "a" * 300_000)).body() == b"ok"
     with pytest.raises(httpx.ReadTimeout):
         await get(client, "/waits", 0.05)
     await until(lambda: client._shared[0].is_usable)

@@ -141,7 +141,7 @@ def test_answers_to_key_updates_do_not_pile_up(rig: Rig, monkeypatch: Any) -> No
     client: Any = rig.sockets.enter_context(Popen(command, bufsize=0, stdin=PIPE, stdout=DEVNULL, stderr=PIPE))
     client.stdin.write(UPGRADE)
     _, writer = eventually(lambda: rig.taken)[0]
-    monkeypatch.setattr("serving.tls.RECORD", 20)  # less than one answer
+    monkeypatch.setattr("component_base.listening.tls.RECORD", 20)  # less than one answer
     for _ in range(2):
         client.stdin.write(b"K\n")
         assert b"KEYUPDATE\n" in client.stderr
@@ -167,7 +167,7 @@ def test_a_client_waits_for_the_reader(rig: Rig) -> None:
 
 @pytest.mark.parametrize("stays", [False, True])
 def test_close_notify_ends_the_connection_and_loses_nothing(rig: Rig, stays: bool, monkeypatch: Any) -> None:
-    monkeypatch.setattr("serving.tls.CLOSING_SECONDS", 3600)
+    monkeypatch.setattr("component_base.listening.tls.CLOSING_SECONDS", 3600)
     client, reader, writer = rig.upgrade()
     client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
     client.sendall(b"last words")
@@ -177,7 +177,7 @@ def test_close_notify_ends_the_connection_and_loses_nothing(rig: Rig, stays: boo
 
 
 def test_a_client_that_has_half_closed_and_does_not_read_is_dropped(rig: Rig, monkeypatch: Any) -> None:
-    monkeypatch.setattr("serving.tls.CLOSING_SECONDS", 0.01)
+    monkeypatch.setattr("component_base.listening.tls.CLOSING_SECONDS", 0.01)
     client, _, writer = rig.upgrade()
     rig.do(lambda: writer.write(MEGABYTE * 8), lambda: client.shutdown(socket.SHUT_WR), writer.wait_closed)
 
@@ -190,7 +190,7 @@ def test_plain_http_is_told_what_to_do(rig: Rig) -> None:
 
 
 def test_a_handshake_has_a_time_limit(rig: Rig, monkeypatch: Any) -> None:
-    monkeypatch.setattr("serving.tls.HANDSHAKE_SECONDS", 0.01)
+    monkeypatch.setattr("component_base.listening.tls.HANDSHAKE_SECONDS", 0.01)
     assert rig.dial().recv(1) == b""
 
 

@@ -13,8 +13,9 @@ import pytest
 from apiserver import workers
 from component_base import processes
 from component_base.linux import memory_file
+from component_base.listening.listener import listen
 from component_base.tasks import FIRST_DELAY, spawn
-from serving.host import HttpServer, listen, small_app
+from serving.host import HttpServer, small_app
 from serving.protocol import ServiceState
 from tests.manual_clock import ManualClock
 from tests.waiting import until

@@ -109,7 +109,7 @@ async def https(app: Any, directory: Path) -> AsyncIterator[int]:
 
 
 def test_a_slow_client_that_pings_gets_every_byte_over_tls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("serving.tls.CLOSING_SECONDS", 0.001)
+    monkeypatch.setattr("component_base.listening.tls.CLOSING_SECONDS", 0.001)
     data = SWITCHED + random.Random(1).randbytes(12 << 20)
 
     async def kubelet(scope: Any, *_: Any) -> None:

@@ -341,7 +341,7 @@ def test_headers_that_grow_without_end_are_refused() -> None:
 
 
 def test_the_time_for_a_block_grows_only_with_its_length() -> None:
-    block = (b"\0\1a\x1b" + b"x" * 27) * 40_000
+    block = (b"\0\1a\x7e" + b"x" * 126) * 9_000
     began = time.process_time()
     HeaderDecoder().decode(block)
     assert time.process_time() - began < 2

@@ -1,0 +1,62 @@
+"""One stream of an HTTP/2 connection: its flow-control window, and what waits to be read or sent."""
+
+import asyncio
+from collections import deque
+from typing import Final
+
+#: The estimated memory of an open stream, and of each message or buffer in its queues.
+_STREAM_BYTES: Final = 4096
+_ITEM_BYTES: Final = 200
+
+
+class Http2Stream:
+    """One call. Its messages arrive in `messages`; once `ended` is set, no more follow."""
+
+    __slots__ = (
+        "_arrival", "begun", "ended", "head_memory", "id", "is_held", "messages", "room", "tail", "uncredited",
+        "unsent", "window",
+    )  # fmt: skip
+
+    #: Whether the body is plain bytes instead of gRPC messages.
+    is_plain = False
+
+    def __init__(self, stream_id: int, window: int) -> None:
+        self.id = stream_id
+        self.window = window
+        #: What has arrived of the next message.
+        self.begun = bytearray()
+        self.messages: deque[bytes] = deque()
+        self.ended = False
+        self.uncredited = 0
+        #: Estimated bytes of the headers that it keeps; only known on unauthenticated connections.
+        self.head_memory = 0
+        #: Whether the reader of a plain stream has enough to do.
+        self.is_held = False
+        self.unsent: deque[memoryview] = deque()
+        self.tail = b""
+        self.room: asyncio.Event | None = None
+        self._arrival: asyncio.Future[None] | None = None
+
+    def arrived(self) -> None:
+        """Wakes the code that waits in `wait`."""
+        arrival = self._arrival
+        if arrival is not None and not arrival.done():
+            arrival.set_result(None)
+
+    async def wait(self) -> None:
+        """Returns when something arrives."""
+        self._arrival = asyncio.get_running_loop().create_future()
+        try:
+            await self._arrival
+        finally:
+            self._arrival = None
+
+    def sent(self) -> None:
+        if self.room is not None:
+            self.room.set()
+
+    def memory(self) -> int:
+        """Estimates the bytes that the stream holds. A partly sent buffer stays in memory as a whole."""
+        unsent = sum([_ITEM_BYTES + memoryview(part.obj).nbytes for part in self.unsent])
+        unread = sum([_ITEM_BYTES + len(message) for message in self.messages])
+        return _STREAM_BYTES + self.head_memory + len(self.begun) + unread + unsent

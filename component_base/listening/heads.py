@@ -1,0 +1,106 @@
+"""Validates HTTP request heads, before an application spends time on them. The same rules hold on all listeners.
+
+Bytes are cheap, but each field, parameter or escape becomes an object in Python. So their numbers have limits, too.
+"""
+
+import asyncio
+from collections.abc import Iterable, Sequence
+from typing import Final, NamedTuple
+
+Field = tuple[bytes, bytes]
+
+#: A front proxy sends one field for each group of its user.
+MAX_FIELDS: Final = 1000
+#: Query parameters; and the elements of all comma- or semicolon-separated field values together.
+MAX_ELEMENTS: Final = 10_000
+MAX_PATH_BYTES: Final = 64 * 1024
+MAX_CREDENTIAL_BYTES: Final = 128 * 1024
+#: Percent-escapes in the URL. `kubectl exec` puts whole scripts into the query.
+MAX_ESCAPES: Final = 100_000
+#: Seconds for a request head to arrive, upstream's ReadHeaderTimeout.
+HEAD_SECONDS: Final = 32.0
+#: A head is copied when it is parsed and decoded, and each part of it has objects around it.
+_COPIES, _PART_BYTES = 4, 200
+
+
+class HeadError(ValueError):
+    """The request is rejected with this status code. The text is for the client."""
+
+    def __init__(self, status: int, text: str) -> None:
+        super().__init__(text)
+        self.status = status
+
+
+def too_many_fields() -> HeadError:
+    return HeadError(431, f"the request has more than {MAX_FIELDS} header fields")
+
+
+def validate_head(url: bytes, fields: Sequence[Field]) -> None:
+    """Raises HeadError if the head is over a limit or ambiguous (RFC 9112, 3.2 and 6.1). Names are in lower case."""
+    if len(fields) > MAX_FIELDS:
+        raise too_many_fields()
+    if len(url) > MAX_ELEMENTS:
+        path, _, query = url.partition(b"?")
+        if len(path) > MAX_PATH_BYTES or query.count(b"&") > MAX_ELEMENTS or url.count(b"%") > MAX_ESCAPES:
+            raise HeadError(414, "the URL's path is too long, or it has too many parameters or escapes")
+    names, values = zip(*fields, strict=True) if fields else ((), ())
+    if len(text := b"".join(values)) > MAX_ELEMENTS:
+        if text.count(b",") + text.count(b";") > MAX_ELEMENTS:
+            raise HeadError(431, f"the request's header fields have more than {MAX_ELEMENTS} list elements")
+        credentials = (value for name, value in fields if name in (b"authorization", b"sec-websocket-protocol"))
+        if sum(map(len, credentials)) > MAX_CREDENTIAL_BYTES:
+            raise HeadError(431, f"the request's credentials are longer than {MAX_CREDENTIAL_BYTES} bytes")
+    if names.count(b"host") > 1:
+        raise HeadError(400, "the request has more than one Host header")
+    if b"transfer-encoding" in names:
+        codings = [value.strip().lower() for name, value in fields if name == b"transfer-encoding"]
+        if codings != [b"chunked"]:
+            raise HeadError(400, "unsupported transfer encoding: only chunked is implemented")
+
+
+def head_memory(size: int, parts: int) -> int:
+    """Estimates the bytes of memory for a head of `size` bytes with so many fields and query parameters."""
+    return _COPIES * size + _PART_BYTES * parts
+
+
+def join_fields(fields: Iterable[Field], separator: str) -> dict[str, str]:
+    """Decodes fields, and joins the values of repeated ones with `separator`, in linear time."""
+    joined: dict[str, str] = {}
+    repeated: dict[str, list[str]] = {}
+    for raw_name, raw_value in fields:
+        name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
+        if name in joined:
+            repeated.setdefault(name, [joined[name]]).append(value)
+        else:
+            joined[name] = value
+    for name, values in repeated.items():
+        joined[name] = separator.join(values)
+    return joined
+
+
+class StreamHead(NamedTuple):
+    """`headers` have lower-case names; repeated ones are joined by commas. `raw` is the head as it was sent."""
+
+    method: str
+    path: str
+    headers: dict[str, str]
+    raw: bytes
+
+
+async def read_head(reader: asyncio.StreamReader) -> StreamHead:
+    """Reads an HTTP/1.1 request head of at most the reader's limit, for servers with one request per connection.
+
+    Raises HeadError, EOFError or OSError (also TimeoutError).
+    """
+    try:
+        async with asyncio.timeout(HEAD_SECONDS):
+            raw = await reader.readuntil(b"\r\n\r\n")
+    except asyncio.LimitOverrunError:
+        raise HeadError(431, "the request head is too large") from None
+    first, *lines = raw.removesuffix(b"\r\n\r\n").split(b"\r\n", MAX_FIELDS + 1)
+    if first.count(b" ") != 2:
+        raise HeadError(400, "the request is not valid HTTP/1.1")
+    method, url, _ = first.split(b" ")
+    fields = [(name.strip().lower(), value.strip()) for name, _, value in (line.partition(b":") for line in lines)]
+    validate_head(url, fields)
+    return StreamHead(method.decode("latin-1"), url.decode(errors="replace"), join_fields(fields, ","), raw)

@@ -73,9 +73,9 @@ fuzz: .venv/.ready               ## random requests to an apiserver; SEED=n repl
 	FUZZ_SEED=$(SEED) FUZZ_N=$(or $(N),10000) $(PYTEST) -q -s -o faulthandler_timeout=0 \
 		tests/integration/apiserver/test_random_requests.py
 
-hostile: .venv/.ready            ## clients that stall or never read, N of each kind (1000): how long others wait, and memory
-	HOSTILE_N=$(or $(N),1000) $(PYTEST) -q -s -o faulthandler_timeout=0 \
-		tests/integration/apiserver/test_hostile_clients.py
+hostile: .venv/.ready            ## N (1000) hostile clients of each kind on every listener of a cluster: memory, and how long others wait (root, 20 minutes); ONLY=listener
+	HOSTILE_N=$(or $(N),1000) $(PYTEST) -q -s -o faulthandler_timeout=0 $(if $(ONLY),-k '$(ONLY)') \
+		tests/e2e/test_listeners.py tests/integration/apiserver/test_hostile_clients.py
 
 odd: .venv/.ready                ## N (2000) valid but odd objects on played nodes, or ON=nodes with containers (root): an application must work beside them; SEED=n replays a run
 	$(PY) -m tests.odd $(if $(N),--n $(N)) $(if $(SEED),--seed $(SEED)) $(if $(ON),--on $(ON))

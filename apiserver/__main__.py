@@ -11,7 +11,6 @@ gc.set_threshold(50_000)
 import asyncio
 import os
 import sys
-import uuid
 from pathlib import Path
 from socket import socket
 
@@ -74,7 +73,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
             await server.start(listener)
         except OSError as error:
             fail(options.PROGRAM, str(error))
-        answering = None if worker.is_alone else await workers.answer_others(worker)
+        answering = None if worker.is_alone else spawn(workers.answer_others(worker), "metrics for workers")
         spawn(assembly.bootstrap(server.port), "bootstrap")
         await first_of(stop.wait(), assembly.ready.wait())
         if not stop.is_set():
@@ -89,7 +88,7 @@ async def serve(chosen: options.Options, worker: Worker, most: int, stop: asynci
                 background.append(keeping := spawn(run_until(stop, others.keep()), "keep workers"))
         await stop.wait()
         if answering is not None:  # the next worker with this number may come before all of this one's clients are gone
-            answering.close()
+            answering.cancel()
         await assembly.stopping()
         await clock.sleep(values["shutdown-delay-duration"])
         assembly.end_watches()
@@ -110,7 +109,7 @@ def main() -> int:
     most = max(chosen.values["workers"], chosen.values["most-workers"] or len(os.sched_getaffinity(0)))
     if (worker := workers.started_by_another()) is not None or most == 1:
         return run_service(lambda stop: serve(chosen, worker or Worker(), most, stop))
-    first = Worker(0, chosen.values["workers"], f"skiff-apiserver-{uuid.uuid4()}-", memory_file())
+    first = Worker(0, chosen.values["workers"], workers.open_mailboxes(most), memory_file())
     return run_service(lambda stop: serve(chosen, first, most, stop))
 
 

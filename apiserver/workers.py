@@ -17,15 +17,15 @@ import struct
 import subprocess
 import sys
 from collections.abc import Iterable
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
+from itertools import chain
 
 import msgspec
 from msgspec.structs import replace
 
 from component_base import metrics, processes
 from component_base.clock import Clock
-from component_base.linux import connected
 from component_base.tasks import keep_up, spawn
 from serving.protocol import ServiceState
 
@@ -52,13 +52,12 @@ _ROW = struct.Struct("III")
 
 
 class Worker(msgspec.Struct, frozen=True):
-    """One of `count` workers at its start. They read each other's metrics on abstract sockets, which leave no files:
-    `sockets` begins their names, and is "" for a process that never has others beside it.
-    """
+    """One of `count` workers at its start."""
 
     index: int = 0
     count: int = 1
-    sockets: str = ""
+    #: The result of `open_mailboxes`; empty for a process that never has other workers.
+    mailboxes: tuple[tuple[int, int], ...] = ()
     #: Descriptors: of a file in memory with a row for each worker, and of the listening socket.
     loads: int = -1
     listener: int = -1
@@ -71,7 +70,7 @@ class Worker(msgspec.Struct, frozen=True):
 
     @property
     def is_alone(self) -> bool:
-        return not self.sockets
+        return not self.mailboxes
 
     def share(self, load: int | None, connections: int = 0) -> tuple[float, float, int]:
         """Tells the others of itself; None: it takes no clients. Returns both means, and how many workers take some."""
@@ -155,7 +154,7 @@ class Others:
         self._used, count = used, len(self._tasks) + 1
         self._quiet = self._quiet + 1 if busy < QUIET * (count - 1) else 0
         self._busy = self._busy + 1 if busy > BUSY * count else 0
-        was_settled, self._is_settled = self._is_settled, count == 1 or count - 1 in listening(self._first.sockets)
+        was_settled, self._is_settled = self._is_settled, count == 1 or count - 1 in listening(self._first.loads)
         looks = BUSY_LOOKS if count + 1 == len(os.sched_getaffinity(0)) else 1
         if was_settled and self._busy >= looks and count < self._most:
             self._is_settled = False
@@ -169,7 +168,7 @@ class Others:
         environment = os.environ | {VARIABLE: msgspec.json.encode(worker).decode()}
         # Ctrl-C in a terminal is for this process alone, which then ends the others. And Linux may give each session
         # one share of a busy host (autogroups, sched(7)): workers need one each, like the other services.
-        shared = worker.loads, worker.listener
+        shared = worker.loads, worker.listener, *chain(*worker.mailboxes)
         return subprocess.Popen(sys.orig_argv, env=environment, start_new_session=True, pass_fds=shared)
 
     async def _run(self, index: int) -> None:
@@ -198,32 +197,52 @@ ASK_SECONDS = 2.0
 _SAMPLE = re.compile(r"([\w:]+)(\{?)(.*)")
 
 
-async def answer_others(worker: Worker) -> asyncio.Server:
-    """Starts to answer on this worker's socket."""
+def open_mailboxes(count: int) -> tuple[tuple[int, int], ...]:
+    """Returns the descriptors of a socket pair for each worker: the end that it reads, and the end for the others.
 
-    async def answer(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        peer = writer.get_extra_info("socket").getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, 4)
-        first = worker.parent or os.getpid()
-        if int.from_bytes(peer, sys.byteorder) in (first, *processes.children(first)):  # others need a token
-            writer.write(await asyncio.to_thread(metrics.exposition))
-            await writer.drain()
-        writer.close()
-
-    return await asyncio.start_unix_server(answer, f"\0{worker.sockets}{worker.index}")
+    To request a worker's metrics, another one sends it a socket to write them to. The pairs have no address and are
+    only inherited, so no other process can reach a worker or pose as one.
+    """
+    pairs = (socket.socketpair(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK) for _ in range(count))
+    return tuple((own.detach(), others.detach()) for own, others in pairs)
 
 
-def listening(sockets: str) -> list[int]:
-    """The indexes of the workers that have opened theirs."""
-    with open("/proc/net/unix", encoding="utf-8", errors="replace") as file:
-        names = {line.rpartition(" ")[2].strip() for line in file}
-    return sorted(int(name.removeprefix(f"@{sockets}")) for name in names if name.startswith(f"@{sockets}"))
+async def answer_others(worker: Worker) -> None:
+    """Sends this worker's metrics to the workers that request them. Runs until it is cancelled."""
+    loop = asyncio.get_running_loop()
+
+    def receive() -> None:
+        with suppress(BlockingIOError):
+            for descriptor in socket.recv_fds(mailbox, 1, 1)[1]:
+                spawn(_send_metrics(socket.socket(fileno=descriptor)), "send metrics to a worker")
+
+    with socket.socket(fileno=os.dup(worker.mailboxes[worker.index][0])) as mailbox:
+        loop.add_reader(mailbox, receive)
+        try:
+            await asyncio.Event().wait()
+        finally:
+            loop.remove_reader(mailbox)
+
+
+async def _send_metrics(connection: socket.socket) -> None:
+    _, writer = await asyncio.open_unix_connection(sock=connection)
+    with closing(writer):
+        text = await asyncio.to_thread(metrics.exposition)
+        if not writer.is_closing():
+            writer.write(text)
+
+
+def listening(loads: int) -> list[int]:
+    """Returns the indexes of the workers that take clients. `loads` is `Worker.loads`."""
+    rows = _ROW.iter_unpack(os.pread(loads, os.fstat(loads).st_size, 0))
+    return [index for index, (takes_clients, _, _) in enumerate(rows) if takes_clients]
 
 
 async def exposition(worker: Worker) -> bytes:
     """The metrics of this process, or of all workers; a worker that does not answer is left out."""
     if worker.is_alone:
         return await asyncio.to_thread(metrics.exposition)
-    indexes = await asyncio.to_thread(listening, worker.sockets)
+    indexes = sorted({worker.index, *listening(worker.loads)})
     answers = await asyncio.gather(*(_ask(worker, index) for index in indexes))
     return (await asyncio.to_thread(merge, zip(indexes, answers, strict=True))).encode()
 
@@ -233,7 +252,10 @@ async def _ask(worker: Worker, index: int) -> str:
         return (await asyncio.to_thread(metrics.exposition)).decode()
     try:
         async with asyncio.timeout(ASK_SECONDS):
-            reader, writer = await asyncio.open_unix_connection(sock=connected(f"\0{worker.sockets}{index}"))
+            ours, theirs = socket.socketpair()
+            with ours, theirs, socket.socket(fileno=os.dup(worker.mailboxes[index][1])) as mailbox:
+                socket.send_fds(mailbox, [b"m"], [theirs.fileno()])
+                reader, writer = await asyncio.open_unix_connection(sock=ours.dup())
             with closing(writer):
                 return (await reader.read()).decode()
     except (OSError, TimeoutError) as error:

@@ -8,6 +8,7 @@ import asyncio
 import logging
 import socket
 from collections.abc import Callable
+from functools import partial
 from typing import cast
 
 import dns.flags
@@ -18,9 +19,13 @@ from dns.name import Name
 from cluster_dns import wire
 from cluster_dns.audience import Audience
 from cluster_dns.forward import Forwarder, NoAnswer
+from cluster_dns.overload import LoadShedder, queue_fill
 from cluster_dns.shares import NoShare, Shares
 from cluster_dns.zone import Zone
 from component_base import metrics
+from component_base.listening.budget import MAX_CONNECTIONS
+from component_base.listening.guard import Guard
+from component_base.listening.listener import Listener, start_stream_server
 from component_base.rng import system_rng
 from component_base.tallies import Gauge
 from serving.host import App, small_app
@@ -30,7 +35,9 @@ from serving.host import App, small_app
 WAITING_BYTES = 1 << 22
 #: Questions that wait for a resolver, each with a socket. Those beyond a client's share get SERVFAIL at once.
 FORWARDED = 2000
-TCP_CONNECTIONS = 1000
+#: UDP queries are dropped while so many bytes of responses wait for a slow network.
+MAX_UNSENT_BYTES = 256 * 1024
+TCP_CONNECTIONS = MAX_CONNECTIONS
 TCP_IDLE_SECONDS = 10.0
 #: An ExternalName can lead to another one, and back.
 MAX_ALIASES = 8
@@ -52,13 +59,17 @@ class DnsServer(asyncio.DatagramProtocol):
         self._rng = system_rng()
         self._forwarded = Shares(FORWARDED)
         self._connections = Shares(TCP_CONNECTIONS)
+        self._shedder = LoadShedder(lambda: 0.0)
+        self._is_congested = False
 
-    async def start(self, address: str, port: int) -> tuple[asyncio.BaseTransport, asyncio.Server]:
+    async def start(self, address: str, port: int) -> tuple[asyncio.BaseTransport, Listener]:
         """Opens both sockets. Raises OSError that names the reason."""
         loop = asyncio.get_running_loop()
         transport, _ = await loop.create_datagram_endpoint(lambda: self, local_addr=(address, port))
         transport.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, WAITING_BYTES)
-        return transport, await asyncio.start_server(self._serve_tcp, address, port)
+        cast(asyncio.WriteTransport, transport).set_write_buffer_limits(MAX_UNSENT_BYTES)
+        self._shedder = LoadShedder(partial(queue_fill, transport.get_extra_info("socket")))
+        return transport, start_stream_server(self._serve_tcp, address, port, limit=wire.MAX_QUERY_BYTES)
 
     def _answer(self, query: Message) -> tuple[Message | None, Name | None]:
         """The zone's answer with its CNAMEs, and the outside name where they end. None: the resolvers get the query."""
@@ -83,8 +94,14 @@ class DnsServer(asyncio.DatagramProtocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._datagrams = cast(asyncio.DatagramTransport, transport)  # uvloop's transports are not subclasses of it
 
+    def pause_writing(self) -> None:
+        self._is_congested = True
+
+    def resume_writing(self) -> None:
+        self._is_congested = False
+
     def datagram_received(self, data: bytes, addr: tuple[str, int]) -> None:
-        if not self._audience.admits(addr[0]):
+        if self._is_congested or self._shedder.should_drop(addr[0]) or not self._audience.admits(addr[0]):
             return
         try:
             query = wire.parse(data)
@@ -123,15 +140,19 @@ class DnsServer(asyncio.DatagramProtocol):
             log.debug("the answer for %s has no known form", target, exc_info=True)
         return _counted(ours if ours is not None else wire.empty_response(query, dns.rcode.SERVFAIL))
 
-    async def _serve_tcp(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        client = writer.get_extra_info("peername")[0]
+    async def _serve_tcp(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard) -> None:
+        client = guard.address
+        guard.track(lambda: 0)  # the reader's limit keeps its buffer small
         try:
             with self._connections.place(client):
                 while self._audience.admits(client):
                     async with asyncio.timeout(TCP_IDLE_SECONDS):
                         await writer.drain()
                         size = int.from_bytes(await reader.readexactly(2), "big")
+                        if size > wire.MAX_QUERY_BYTES:
+                            return
                         data = await reader.readexactly(size)
+                    await guard.wait_for_cpu()
                     query = wire.parse(data)
                     answer = await self._outside(client, query, data, *self._answer(query), over_tcp=True)
                     if not isinstance(answer, bytes):

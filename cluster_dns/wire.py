@@ -4,6 +4,7 @@
 over all endpoints. For names outside of the cluster it returns None, and the query is forwarded.
 """
 
+import struct
 from functools import lru_cache
 
 import dns.exception
@@ -21,6 +22,11 @@ from cluster_dns.zone import TTL_SECONDS, DnsRecord, Zone, ZoneOutcome
 UDP_SIZE = 1232  # safe from fragmentation (DNS flag day 2020)
 MIN_UDP_SIZE = 512
 MAX_SIZE = 65535  # over TCP, where the size that the client allows for datagrams means nothing (RFC 6891, 6.2.5)
+#: Real queries have one question and a few records or EDNS options. Each takes time to parse, and memory afterwards.
+MAX_QUERY_BYTES = UDP_SIZE
+MAX_QUERY_RECORDS = 8
+MAX_QUERY_OPTIONS = 16
+_HEADER = struct.Struct(">4x4H")
 
 
 class Malformed(Exception):
@@ -28,12 +34,19 @@ class Malformed(Exception):
 
 
 def parse(data: bytes) -> dns.message.Message:
+    """Parses a query. Raises Malformed, also for one that is over the limits."""
+    if not _HEADER.size <= len(data) <= MAX_QUERY_BYTES or sum(_HEADER.unpack_from(data)) > MAX_QUERY_RECORDS:
+        raise Malformed("the query is too short, too long or has too many records")
     try:
         query = dns.message.from_wire(data, ignore_trailing=True)
     except (dns.exception.DNSException, ValueError, IndexError) as error:
         raise Malformed(str(error)) from error
     if query.flags & dns.flags.QR:
         raise Malformed("a response was sent to a server")
+    if len(query.options) > MAX_QUERY_OPTIONS:
+        raise Malformed("the query has too many EDNS options")
+    # The query stays in memory while it is forwarded, and responses use none of these.
+    query.answer, query.authority, query.additional, query.index = [], [], [], {}
     return query
 
 

@@ -18,6 +18,7 @@ from kubelet.server.streams import join
 from serving import health
 from serving.host import HttpsServer
 from solo import fates
+from solo.own_process import own_process_only
 from solo.players import Players
 from solo.pod_ports import ADDRESS, PodPorts
 
@@ -36,7 +37,9 @@ class Kubelets:
     async def start(self, folder: Path) -> int:
         """Returns the port. `folder` has the server's certificate and key."""
         await self._streaming.start(ADDRESS, 0)
-        server = HttpsServer(self, ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=self._clock)
+        server = HttpsServer(
+            own_process_only(self), ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=self._clock
+        )
         await server.start()
         return server.port
 

@@ -6,6 +6,7 @@ import os
 from component_base.clock import Clock
 from serving.host import HttpServer, small_app
 from solo import fates
+from solo.own_process import own_process_only
 from solo.players import Players
 
 ADDRESS = "127.0.0.1"
@@ -31,7 +32,7 @@ class PodPorts:
         if found not in self._pages:
             body = found.encode()
             page = small_app(lambda path, client: (200, body, "text/plain; charset=utf-8"))
-            server = HttpServer(page, ADDRESS, 0, clock=self._clock)
+            server = HttpServer(own_process_only(page), ADDRESS, 0, clock=self._clock)
             await server.start()
             self._pages.setdefault(found, server)
         return self._pages[found].port

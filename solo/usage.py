@@ -15,6 +15,7 @@ from controller_manager.resource_metrics.kubelets import NodeUse, Use
 from kubeclient.rest import RestClient
 from serving.health import HealthApp
 from serving.host import HttpsServer
+from solo.own_process import own_process_only
 from solo.players import Players
 from solo.pod_ports import ADDRESS
 
@@ -47,7 +48,7 @@ async def serve(players: Players, client: RestClient, clock: Clock, folder: Path
     `folder` has the server's certificate and key.
     """
     app = HealthApp(api=ResourceMetricsApi(client, partial(played_uses, players, clock)))
-    server = HttpsServer(app, ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=clock)
+    server = HttpsServer(own_process_only(app), ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=clock)
     await server.start()
     service = {"metadata": {"name": SERVICE}, "spec": {"type": "ExternalName", "externalName": "localhost"}}
     await client.create("/api/v1/namespaces/kube-system/services", service)

@@ -19,6 +19,9 @@ from websockets.exceptions import WebSocketException
 
 from component_base.clock import Clock
 from component_base.hosts import authority
+from component_base.listening.guard import Guard
+from component_base.listening.heads import HeadError, StreamHead, read_head
+from component_base.listening.listener import Listener, start_stream_server
 from component_base.rpc import Code, RpcError
 from cri_shim.groups import side_tasks
 from cri_shim.streaming import port_forward
@@ -67,24 +70,16 @@ class StreamingBackend(Protocol):
     async def connect(self, sandbox_id: str, port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]: ...
 
 
-@dataclass(frozen=True, slots=True)
-class Head:
-    path: str
-    headers: dict[str, str]
-    raw: bytes
-
-
 class StreamingServer:
     def __init__(self, backend: StreamingBackend, clock: Clock) -> None:
         self._backend, self._clock = backend, clock
         self._tickets: dict[str, Ticket] = {}
-        self._server: asyncio.Server | None = None
+        self._server: Listener | None = None
         self._base = ""
 
     async def start(self, host: str, port: int) -> str:
-        self._server = await asyncio.start_server(self._serve, host, port, limit=MAX_HEAD - len(b"\r\n\r\n"))
-        bound = self._server.sockets[0].getsockname()[1]
-        self._base = f"http://{authority(host, bound)}"
+        self._server = start_stream_server(self._serve, host, port, limit=MAX_HEAD - len(b"\r\n\r\n"))
+        self._base = f"http://{authority(host, self._server.port)}"
         return self._base
 
     async def stop(self) -> None:
@@ -104,15 +99,14 @@ class StreamingServer:
         self._tickets[token] = Ticket(kind, target, wanted, tuple(command), tuple(ports), now + TOKEN_LIFETIME)
         return f"{self._base}/{kind}/{token}"
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard) -> None:
         wire = ConnectionPipe(reader, writer)
         linger = REJECTED_LINGER_SECONDS
         try:
-            async with asyncio.timeout(30):
-                head = await _read_head(reader)
-            if head is None:
-                return
+            head = await read_head(reader)
             ticket, upgrade = self._take(head.path), head.headers.get("upgrade", "").lower()
+            if ticket is not None:
+                guard.authenticate()
             if ticket is None:
                 await _refuse(wire, 404, "the streaming token is unknown, used or expired")
             elif upgrade == "websocket":
@@ -123,7 +117,10 @@ class StreamingServer:
                 await _refuse(wire, 400, "the request does not ask to upgrade to SPDY/3.1 or websocket")
             if ticket is not None:
                 linger = CLIENT_LINGER_SECONDS
-        except (ConnectionError, TimeoutError, WebSocketException) as error:
+        except HeadError as error:
+            with contextlib.suppress(ConnectionError):
+                await _refuse(wire, error.status, str(error))
+        except (ConnectionError, EOFError, TimeoutError, WebSocketException) as error:
             logger.debug("a streaming connection ended: %s", error)
         finally:
             await ClientStream((reader, writer)).finish(linger)
@@ -139,7 +136,7 @@ class StreamingServer:
         heard = query.removeprefix("heard=")
         return replace(ticket, heard=int(heard)) if heard != query and heard.isdecimal() else ticket
 
-    async def _websocket(self, head: Head, ticket: Ticket, wire: ConnectionPipe) -> None:
+    async def _websocket(self, head: StreamHead, ticket: Ticket, wire: ConnectionPipe) -> None:
         pipe = WebSocketPipe(wire)
         forwarding = ticket.kind == "portforward"
         offered = port_forward.WEBSOCKET_VERSIONS if forwarding else WEBSOCKET_VERSIONS
@@ -156,7 +153,7 @@ class StreamingServer:
             await self._command(ticket, await websocket_channels(pipe, ticket.wanted, version), version)
         await pipe.close()
 
-    async def _spdy(self, head: Head, ticket: Ticket, wire: ConnectionPipe) -> None:
+    async def _spdy(self, head: StreamHead, ticket: Ticket, wire: ConnectionPipe) -> None:
         known = ("portforward.k8s.io",) if ticket.kind == "portforward" else SPDY_VERSIONS
         asked = [name.strip() for name in head.headers.get("x-stream-protocol-version", "").split(",") if name.strip()]
         version = next((name for name in known if name in asked), known[-1] if not asked else None)
@@ -195,22 +192,6 @@ class StreamingServer:
                 failure = f"error {doing} container: {error}"
             with contextlib.suppress(ConnectionError):
                 await channels.finish(status_bytes(exit_code, failure, version))
-
-
-async def _read_head(reader: asyncio.StreamReader) -> Head | None:
-    try:
-        raw = await reader.readuntil(b"\r\n\r\n")
-    except (asyncio.IncompleteReadError, asyncio.LimitOverrunError):
-        return None
-    lines = raw.decode("latin-1").split("\r\n")
-    target = lines[0].partition(" ")[2]
-    headers: dict[str, str] = {}
-    for line in lines[1:]:
-        name, colon, value = line.partition(":")
-        if colon:
-            key = name.strip().lower()
-            headers[key] = f"{headers[key]},{value.strip()}" if key in headers else value.strip()
-    return Head(target.rpartition(" ")[0], headers, raw)
 
 
 async def _refuse(wire: ConnectionPipe, code: int, sentence: str) -> None:

@@ -89,6 +89,8 @@ class Cluster:
         self.namespace = "default"
         #: For all clients and commands; its user has all rights.
         self.kubeconfig = folder / "kubeconfig"
+        self.kubeconfig.touch(0o600)
+        self.kubeconfig.chmod(0o600)  # it may have existed
         self.kubeconfig.write_text(_kubeconfig(place))
         #: Certificate and key of a server on 127.0.0.1 or localhost, for webhooks in the test's process.
         self.certificate, self.key = folder / "tls.crt", folder / "tls.key"

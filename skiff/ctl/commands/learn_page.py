@@ -9,6 +9,7 @@ import contextlib
 import io
 import json
 import os
+import re
 import secrets
 import subprocess
 import sys
@@ -23,12 +24,15 @@ from websockets.asyncio.server import ServerConnection, unix_serve
 from websockets.exceptions import ConnectionClosed
 
 from apiserver.dashboard.front import page
+from component_base.listening.guard import Guard
+from component_base.listening.heads import HeadError
+from component_base.listening.listener import start_stream_server
 from component_base.tasks import first_of
 from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import CHUNK, dial_unix
 from serving.http_proxy import proxy_request
 from skiff.ctl.commands.learn import YES, Learner, again, agree_to_cluster
-from skiff.ctl.commands.port_forward import asked, lead
+from skiff.ctl.commands.port_forward import asked, lead, reject
 from skiff.ctl.options import command
 from skiff.ctl.session import Session
 from skiff.ctl.streams import RESIZE, STDIN, STDOUT, frame, parse
@@ -36,6 +40,8 @@ from skiff.learn.lesson import FOLDER, Lesson, course
 
 #: Bytes of keys that wait for a program that does not read. A terminal drops what comes beyond.
 MAX_UNREAD = 1 << 20
+#: Any port, since an SSH tunnel may use another one.
+_LOOPBACK = re.compile(rb"(127\.0\.0\.1|localhost|\[::1\])(:\d+)?")
 
 
 @command("page", "")
@@ -49,20 +55,35 @@ async def page_command(session: Session, yes: bool) -> None:
         async with unix_serve(
             partial(_talk, session), inner, select_subprotocol=lambda _, offered: next(iter(offered), None)
         ):
-            server = await asyncio.start_server(partial(_pass_on, session, secret, inner), "127.0.0.1", 0)
-            port = server.sockets[0].getsockname()[1]
-            click.echo("Open this address. It is as good as your password for the cluster, and ends with Ctrl-C:\n")
-            click.echo(f"  http://127.0.0.1:{port}{secret}/ui/#!/learn")
+            server = start_stream_server(partial(_pass_on, session, secret, inner), "127.0.0.1", 0)
+            click.echo("Open this address, and keep it secret: it gives a shell on this machine as your user,")
+            click.echo("and your permissions in the cluster. Ctrl-C stops it.\n")
+            click.echo(f"  http://127.0.0.1:{server.port}{secret}/ui/#!/learn")
             with contextlib.suppress(asyncio.CancelledError):
                 await server.serve_forever()
 
 
+def _is_same_origin(headers: dict[bytes, bytes]) -> bool:
+    """Returns False for requests of other sites, also of one whose name resolves to loopback (DNS rebinding)."""
+    host, origin = headers.get(b"host", b""), headers.get(b"origin")
+    if not _LOOPBACK.fullmatch(host):
+        return False
+    if origin == b"null":  # what some browsers send under the page's referrer policy
+        return headers.get(b"sec-fetch-site") == b"same-origin"
+    return origin in (None, b"http://" + host)
+
+
 async def _pass_on(
-    session: Session, secret: str, inner: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    session: Session, secret: str, inner: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard
 ) -> None:
     try:
         method, path, headers = await asked(reader)
-        path = path.removeprefix(secret) if path.startswith(f"{secret}/") else "/ui/unknown"
+        if not _is_same_origin(headers):
+            return reject(writer, 403, "this page only accepts requests from itself, at 127.0.0.1 or localhost")
+        if not secrets.compare_digest(path[: len(secret) + 1].encode(), f"{secret}/".encode()):
+            return reject(writer, 404, "404 page not found")
+        guard.authenticate()
+        path = path.removeprefix(secret)
         # What the browser shows at this address can use the shell: our page, and none of the cluster or its pods.
         if path.startswith("/ui/") or headers.get(b"sec-fetch-mode") == b"navigate":
             answer = page(method, path.removeprefix("/ui"), {})
@@ -74,7 +95,9 @@ async def _pass_on(
         if not path.startswith("/learn/"):
             return await lead(session, (reader, writer), method, path, headers)
         await proxy_request((reader, writer), await dial_unix(inner), method, path, "learn", headers.items())
-    except (OSError, EOFError, ValueError, asyncio.LimitOverrunError, KubeConfigError):
+    except HeadError as error:
+        reject(writer, error.status, str(error))
+    except (OSError, EOFError, ValueError, KubeConfigError):
         writer.close()
 
 

@@ -6,12 +6,16 @@ import asyncio
 import contextlib
 import re
 from functools import partial
+from http import HTTPStatus
 from urllib.parse import unquote, urlsplit
 
 import click
 
 from apimachinery import Obj
 from apimachinery.errors import StatusError
+from component_base.listening.guard import Guard
+from component_base.listening.heads import HeadError, read_head
+from component_base.listening.listener import start_stream_server
 from cri_shim.streaming.pipes import reset
 from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import Connection, dial
@@ -102,36 +106,39 @@ async def proxy_command(session: Session, port: int, address: str, accept_hosts:
     \b
     skiffctl proxy & curl localhost:8001/api/v1/nodes
     """
-    server = await asyncio.start_server(partial(_answer, session, accept_hosts.split(",")), address, port)
-    click.echo(f"Starting to serve on {address}:{server.sockets[0].getsockname()[1]}")
+    server = start_stream_server(partial(_answer, session, accept_hosts.split(",")), address, port)
+    click.echo(f"Starting to serve on {address}:{server.port}")
     await server.serve_forever()
 
 
 async def _answer(
-    session: Session, hosts: list[str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    session: Session, hosts: list[str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter, guard: Guard
 ) -> None:
     try:
         method, path, headers = await asked(reader)
         host = re.sub(r":\d+$", "", headers.get(b"host", b"").decode())
-        if _REJECTED.search(unquote(path)) or not any(re.search(one, host) for one in hosts):
+        if not any(re.search(one, host) for one in hosts) or _REJECTED.search(unquote(path)):
             raise PermissionError("Forbidden")
+        guard.authenticate()  # as with kubectl, whoever gets so far acts as the user
         await lead(session, (reader, writer), method, path, headers)
-    except (OSError, EOFError, ValueError, asyncio.LimitOverrunError, KubeConfigError) as error:
-        status = "403 Forbidden" if isinstance(error, PermissionError) else "502 Bad Gateway"
-        writer.write(f"HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{error}\n".encode())
-        writer.close()
+    except HeadError as error:
+        reject(writer, error.status, str(error))
+    except (OSError, EOFError, ValueError, KubeConfigError) as error:
+        reject(writer, 403 if isinstance(error, PermissionError) else 502, str(error))
+
+
+def reject(writer: asyncio.StreamWriter, status: int, text: str) -> None:
+    """Sends an error response, and closes the connection."""
+    writer.write(f"HTTP/1.1 {status} {HTTPStatus(status).phrase}\r\nConnection: close\r\n\r\n{text}\n".encode())
+    writer.close()
 
 
 async def asked(reader: asyncio.StreamReader) -> tuple[str, str, dict[bytes, bytes]]:
     """The method, path and headers of a connection's only request: so answers of any length, and WebSockets, need no
     further care.
     """
-    lines = (await reader.readuntil(b"\r\n\r\n")).split(b"\r\n")[:-2]
-    method, path, _ = lines[0].decode().split(" ")
-    headers: dict[bytes, bytes] = {}
-    for name, _, value in (line.partition(b":") for line in lines[1:]):
-        before = headers.get(name.lower())
-        headers[name.lower()] = value.strip() if before is None else before + b"," + value
+    method, path, fields, _ = await read_head(reader)
+    headers = {name.encode("latin-1"): value.encode("latin-1") for name, value in fields.items()}
     # Java's client and others offer h2c each time, and go on with HTTP/1.1 if a server ignores it.
     is_stream = headers.get(b"upgrade", b"").lower().startswith((b"websocket", b"spdy"))
     if not is_stream:

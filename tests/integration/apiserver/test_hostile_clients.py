@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from apiserver.dashboard.front import page
 from tests.integration.cluster_parts import ApiServer, start_apiserver, start_store
 
 COUNT = int(os.environ.get("HOSTILE_N") or 10)
@@ -233,3 +234,13 @@ def test_bodies_that_nobody_reads_are_not_waited_for(server: ApiServer) -> None:
         ):
             client.sendall(f"{head}Host: localhost\r\n\r\n".encode())
             assert client.recv(1000).startswith(b"HTTP/1.1 %d " % code)
+
+
+def test_anonymous_clients_cannot_add_metric_labels(server: ApiServer) -> None:
+    with server.anonymous() as anonymous, server.http() as admin:
+        assert anonymous.get("/api/v1/invented?timeout=never").status_code == 400
+        assert "invented" not in admin.get("/metrics").text
+
+
+def test_dashboard_responses_share_one_copy_of_a_file() -> None:
+    assert page("GET", "/bundle.json", {}).body is page("GET", "/bundle.json", {}).body

@@ -260,7 +260,8 @@ def test_workers_come_and_go_with_the_load(tmp_path: Path, store: Store) -> None
             slow = pool.submit(other.post, PATH, content=body(), headers={"Content-Type": "application/json"})
             stop.set()
             writer.join()
-            eventually(lambda: 1 not in listening(json.loads(about)["sockets"]))
+            with open(f"/proc/{server.process.pid}/fd/{json.loads(about)['loads']}", "rb") as loads:
+                eventually(lambda: 1 not in listening(loads.fileno()))
             time.sleep(1.0)  # it ended in this time if it did not wait for its clients
             going_on.set()
             assert slow.result().status_code == 201

@@ -72,7 +72,7 @@ async def test_connections_of_strangers_are_closed(audience: Audience, is_answer
     query = dns.message.make_query("cluster.local", "SOA").to_wire()
     async with asyncio.TaskGroup() as tasks:
         datagrams, listener = await server_for(audience, tasks).start("127.0.0.1", 0)
-        reader, writer = await asyncio.open_connection(*listener.sockets[0].getsockname())
+        reader, writer = await asyncio.open_connection("127.0.0.1", listener.port)
         writer.write(len(query).to_bytes(2, "big") + query)
         writer.write_eof()
         try:
@@ -128,7 +128,7 @@ async def test_a_client_that_reads_no_answers_is_let_go(monkeypatch: pytest.Monk
     async with asyncio.TaskGroup() as tasks, asyncio.timeout(SECONDS):
         server = DnsServer(Zone("cluster.local"), AUDIENCE, Resolver(list, system_rng(), ManualClock()), tasks)
         datagrams, listener = await server.start("127.0.0.1", 0)
-        _, writer = await asyncio.open_connection(*listener.sockets[0].getsockname(), limit=1)
+        _, writer = await asyncio.open_connection("127.0.0.1", listener.port, limit=1)
         with contextlib.suppress(ConnectionError):  # nothing else ends it
             while True:
                 writer.write(10 * (len(query).to_bytes(2, "big") + query))
@@ -174,7 +174,7 @@ async def test_a_pod_with_many_connections_leaves_room_for_another(monkeypatch: 
     async with asyncio.TaskGroup() as tasks, asyncio.timeout(SECONDS):
         datagrams, listener = await server_for(AUDIENCE, tasks).start("127.0.0.1", 0)
         for source in 4 * ["127.0.0.2"] + ["127.0.0.3"]:
-            reader, writer = await asyncio.open_connection(*listener.sockets[0].getsockname(), local_addr=(source, 0))
+            reader, writer = await asyncio.open_connection("127.0.0.1", listener.port, local_addr=(source, 0))
             writers.append(writer)
             writer.write(len(query).to_bytes(2, "big") + query)
             with contextlib.suppress(ConnectionResetError):

@@ -7,6 +7,7 @@ import contextlib
 import json
 import signal
 from collections.abc import AsyncIterator, Iterator
+from contextlib import closing
 from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
@@ -15,6 +16,7 @@ import pytest
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.asyncio.server import ServerConnection, serve
 
+from component_base.listening.listener import start_stream_server
 from skiff.ctl.commands import learn_page
 from skiff.ctl.streams import RESIZE, STDIN, frame, parse
 
@@ -22,11 +24,11 @@ from skiff.ctl.streams import RESIZE, STDIN, frame, parse
 SESSION = SimpleNamespace(config=SimpleNamespace(server="https://127.0.0.1:1", ssl_context=lambda: None), client=None)
 
 
-async def answer(path: str, *headers: str) -> str:
+async def answer(path: str, *headers: str, host: str = "127.0.0.1:8000") -> str:
     passing = partial(learn_page._pass_on, SESSION, "/secret", "/nowhere")  # type: ignore[arg-type]
-    async with await asyncio.start_server(passing, "127.0.0.1", 0) as server:
-        reader, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
-        writer.write("\r\n".join([f"GET {path} HTTP/1.1", "Host: x", *headers, "", ""]).encode())
+    with closing(start_stream_server(passing, "127.0.0.1", 0)) as server:
+        reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
+        writer.write("\r\n".join([f"GET {path} HTTP/1.1", f"Host: {host}", *headers, "", ""]).encode())
         found = await reader.read()
         writer.close()
     return found.decode()
@@ -38,6 +40,13 @@ async def test_the_page_beside_the_shell_is_never_the_clusters() -> None:
     assert (await answer("/guessed/ui/")).startswith("HTTP/1.1 404 ")
     pod = "/secret/api/v1/namespaces/default/pods/web/proxy/"
     assert (await answer(pod, "Sec-Fetch-Mode: navigate")).startswith("HTTP/1.1 404 ")
+
+
+async def test_other_sites_are_denied_even_with_the_secret() -> None:
+    assert (await answer("/secret/ui/", host="localhost.example.org:8000")).startswith("HTTP/1.1 403 ")
+    for origin in ("https://example.org", "http://127.0.0.1:8001", "null"):
+        assert (await answer("/secret/learn/shell", f"Origin: {origin}")).startswith("HTTP/1.1 403 ")
+    assert (await answer("/secret/ui/", "Origin: http://localhost:9", host="localhost:9")).startswith("HTTP/1.1 200 ")
 
 
 @pytest.fixture

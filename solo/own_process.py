@@ -1,0 +1,39 @@
+"""Keeps other local users away from ports that only this process's apiserver needs.
+
+A client certificate would not do: under envtest, the test chooses the apiserver's flags.
+"""
+
+import os
+import socket
+from contextlib import suppress
+from typing import Any
+
+from serving import health
+from serving.host import App
+from serving.protocol import mark_authenticated
+
+
+def own_process_only(app: App) -> App:
+    """Wraps an ASGI application, so that requests from other processes get status 401."""
+
+    async def serve(scope: Any, receive: Any, send: Any) -> None:
+        if _is_own_connection(scope["client"], scope["server"]):
+            mark_authenticated(scope)
+            await app(scope, receive, send)
+        else:
+            await health.answer(send, 401, "Unauthorized")
+
+    return serve
+
+
+def _is_own_connection(client: tuple[str, int], server: tuple[str, int]) -> bool:
+    """Returns whether the client's end of a TCP connection is a file descriptor of this process."""
+    for name in os.listdir("/dev/fd"):
+        with suppress(OSError):  # not a socket, or not connected
+            borrowed = socket.socket(fileno=int(name))
+            try:
+                if (borrowed.getsockname(), borrowed.getpeername()) == (client, server):
+                    return True
+            finally:
+                borrowed.detach()
+    return False

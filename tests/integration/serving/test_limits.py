@@ -1,0 +1,251 @@
+"""Limits of the HTTP servers as clients see them: for all clients, and for those that have not authenticated."""
+
+import asyncio
+import socket
+import ssl
+import time
+from collections.abc import AsyncIterator
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from component_base.http2 import connection as http2
+from component_base.http2.connection import frame
+from component_base.http2.host import Http2Host
+from component_base.pki import CertificateAuthority, Usage
+from serving import protocol
+from serving.host import HttpsServer
+from tests.hostile.attacks import HTTP2_START, client_tls, http1_request, http2_request
+from tests.waiting import SECONDS, until
+
+pytestmark = pytest.mark.timeout(SECONDS)
+TOKEN = b"Authorization: valid\r\n"
+MB = 1_000_000
+Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+
+
+class Rig:
+    """A server that responds to `/N` with N bytes, computes for `/busy`, and never responds to `/wait`."""
+
+    def __init__(self, files: tuple[Path, Path]) -> None:
+        self.server = HttpsServer(self.app, "127.0.0.1", 0, *files, streams=100)
+        self.stack = ExitStack()
+        self.started = self.running = 0
+
+    async def app(self, scope: Any, *_: Any) -> None:
+        self.started += 1
+        self.running += 1
+        try:
+            if (b"authorization", b"valid") in scope["headers"]:
+                protocol.mark_authenticated(scope)
+            word, end = scope["path"][1:], time.thread_time() + 0.05
+            if word == "wait":
+                await asyncio.Event().wait()
+            while word == "busy" and time.thread_time() < end:
+                pass
+            scope["extensions"]["skiff.answer"].respond(200, [], bytes(int(word) if word.isdecimal() else 0))
+        finally:
+            self.running -= 1
+
+    async def send(self, data: bytes, source: str = "127.0.0.1") -> Connection:
+        tls = client_tls("h2" if data.startswith(HTTP2_START) else "http/1.1")
+        reader, writer = await asyncio.open_connection("127.0.0.1", self.server.port, ssl=tls, local_addr=(source, 0))
+        writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 256 * 1024)
+        self.stack.callback(writer.transport.abort)
+        writer.write(data)
+        return reader, writer
+
+    async def settle(self) -> None:
+        """Lets the event loop run, and shows that another client is served."""
+        reader, _ = await self.send(http1_request("/0"), "127.0.0.9")
+        await body_size(reader)
+        self.started -= 1
+        for _ in range(500):
+            await asyncio.sleep(0)
+
+
+@pytest.fixture
+async def rig(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> AsyncIterator[Rig]:
+    files = tmp_path / "crt", tmp_path / "key"
+    CertificateAuthority.create("test").issue("a", usages=Usage.SERVER).write(*files)
+    made = Rig(files)
+    await made.server.start()
+    with made.stack:
+        yield made
+    await made.server.stop(0)
+    assert not [record for record in caplog.get_records("call") if record.levelname == "ERROR"]
+
+
+async def body_size(reader: asyncio.StreamReader) -> int:
+    head = await reader.readuntil(b"\r\n\r\n")
+    return len(await reader.readexactly(int(head.partition(b"content-length: ")[2].split()[0])))
+
+
+async def until_closed(reader: asyncio.StreamReader) -> None:
+    with suppress(ConnectionError):
+        await reader.read()
+
+
+# -- All clients
+
+
+@pytest.mark.parametrize("credentials", [b"", TOKEN], ids=["anonymous", "authenticated"])
+async def test_pipelining_stops_while_responses_are_unread(rig: Rig, credentials: bytes) -> None:
+    sizes = [MB] * 20 + list(range(600))
+    reader, _ = await rig.send(b"".join(http1_request(f"/{size}", credentials) for size in sizes))
+    await rig.settle()
+    assert rig.started < 20
+    assert max(len(connection.pipeline) for connection in rig.server.state.connections) < 100
+    assert [await body_size(reader) for _ in sizes] == sizes
+
+
+async def test_empty_lines_after_a_request_are_not_learned_as_its_body(rig: Rig) -> None:
+    first, second = http1_request("/1"), http1_request("/22")
+    reader, writer = await rig.send(b"")
+    for _ in range(3):
+        writer.write(first + b"\n" * len(second))
+        assert await body_size(reader) == 1
+    writer.write(first + second)
+    assert await body_size(reader) == 1
+    writer.write(http1_request("/3"))
+    assert await body_size(reader) == 22
+
+
+HEADS = {
+    "two-hosts": (http1_request("/", b"Host: other\r\n"), 400),
+    "gzip-before-chunked": (http1_request("/", b"Transfer-Encoding: gzip, chunked\r\n"), 400),
+    "two-codings": (http1_request("/", b"Transfer-Encoding: gzip\r\nTransfer-Encoding: chunked\r\n"), 400),
+    "fields": (http1_request("/", b"a: b\r\n" * 1000), 431),
+    "list-elements": (http1_request("/", b"Accept: " + b"a," * 11_000 + b"\r\n"), 431),
+    "token": (http1_request("/", b"Authorization: " + b"a" * 140_000 + b"\r\n"), 431),
+    "parameters": (http1_request("/?" + "a&" * 11_000), 414),
+    "escapes": (http1_request("/?" + "%20" * 110_000), 414),
+    "path": (http1_request("/a" * 40_000), 414),
+    "many-groups": (http1_request("/", b"Impersonate-Group: a\r\n" * 900), 200),
+    "long-script": (http1_request("/?command=" + "echo%20hello%0A" * 20_000), 200),
+}
+
+
+@pytest.mark.parametrize("name", HEADS)
+async def test_request_heads(rig: Rig, name: str) -> None:
+    reader, _ = await rig.send(HEADS[name][0])
+    assert int((await reader.readline()).split()[1]) == HEADS[name][1]
+
+
+async def test_http2_heads_have_the_same_limits(rig: Rig) -> None:
+    rejected = http2_request(0, "/", *[("a", "bcdef")] * 1000) + http2_request(1, "/", ("host", "a"), ("host", "test"))
+    reader, _ = await rig.send(HTTP2_START + rejected + http2_request(2, "/100"))
+    await reader.readuntil(bytes(100))
+    assert rig.started == 1
+
+
+PING = frame(http2.PING, 0, 0, bytes(8))
+FLOODS = {
+    "ping": PING * 3000,
+    "settings": frame(http2.SETTINGS, 0, 0) * 3000,
+    "priority": frame(http2.PRIORITY, 0, 1, bytes(5)) * 3000,
+    "unknown": frame(0x77, 0, 0) * 3000,
+    "empty-data": frame(http2.DATA, 0, 1) * 3000,
+    "window-update": frame(http2.WINDOW_UPDATE, 0, 0, (1).to_bytes(4, "big")) * 30_000,
+    "empty-continuation": frame(http2.HEADERS, 0, 1) + frame(http2.CONTINUATION, 0, 1) * 3000,
+}
+
+
+@pytest.mark.parametrize("name", FLOODS)
+async def test_control_frame_floods_end_the_connection(rig: Rig, name: str) -> None:
+    reader, _ = await rig.send(HTTP2_START + FLOODS[name])
+    assert b"too many control frames" in await reader.read()
+
+
+async def test_control_frame_floods_end_grpc_connections(rig: Rig) -> None:
+    host = Http2Host([])
+    port = host.add_listener("127.0.0.1:0")
+    await host.start()
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    writer.write(HTTP2_START + FLOODS["ping"])
+    await until_closed(reader)
+    writer.close()
+    await host.stop(0)
+
+
+async def test_pings_between_requests_are_no_flood(rig: Rig) -> None:
+    await rig.send(HTTP2_START + b"".join(PING * 50 + http2_request(number, "/0") for number in range(60)))
+    await until(lambda: rig.started == 60)
+
+
+async def test_tls_12_has_no_cbc_and_stores_no_sessions(rig: Rig) -> None:
+    tls = client_tls()
+    tls.maximum_version = ssl.TLSVersion.TLSv1_2
+    tls.options |= ssl.OP_NO_TICKET
+    _, writer = await asyncio.open_connection("127.0.0.1", rig.server.port, ssl=tls)
+    session_id = writer.get_extra_info("ssl_object").session.id
+    writer.close()
+    tls.set_ciphers("ALL:!AESGCM:!CHACHA20")
+    with pytest.raises(ssl.SSLError):
+        await asyncio.open_connection("127.0.0.1", rig.server.port, ssl=tls)
+    assert not session_id
+
+
+# -- Before authentication
+
+
+async def test_unsent_bytes_of_one_connection_are_limited(rig: Rig) -> None:
+    await rig.send(HTTP2_START + b"".join(http2_request(number, f"/{MB}") for number in range(40)))
+    await until(lambda: rig.started == 40 or (rig.started and not rig.server.state.connections))
+    assert rig.started < 12
+
+
+async def test_unsent_bytes_of_all_connections_are_limited_at_the_cost_of_the_largest_sender(rig: Rig) -> None:
+    other, _ = await rig.send(http1_request(f"/{5 * MB}"), "127.0.0.3")
+    for _ in range(12):
+        await rig.send(HTTP2_START + http2_request(0, f"/{2 * MB}"))
+    await until(lambda: rig.started == 13)
+    await rig.settle()
+    assert len(rig.server.state.connections) < 8
+    assert await body_size(other) == 5 * MB
+
+
+async def test_authenticated_slow_readers_are_never_evicted(rig: Rig) -> None:
+    reader, _ = await rig.send(http1_request(f"/{30 * MB}", TOKEN))
+    for _ in range(8):
+        await rig.send(HTTP2_START + http2_request(0, f"/{2 * MB}"))
+    await until(lambda: rig.started == 9)
+    assert await body_size(reader) == 30 * MB
+
+
+async def test_requests_count_after_their_clients_have_left(rig: Rig) -> None:
+    for count in range(1, 13):
+        _, writer = await rig.send(HTTP2_START + b"".join(http2_request(number, "/wait") for number in range(100)))
+        await until(lambda: rig.started == 100 * count or writer.is_closing())  # noqa: B023 - called at once
+        rig.started = 100 * count
+        writer.transport.abort()
+    await rig.settle()
+    assert rig.running < 800
+
+
+async def test_the_address_with_most_connections_loses_its_oldest(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("component_base.listening.budget.MAX_CONNECTIONS", 4)
+    monkeypatch.setattr("component_base.listening.listener.GRACE_SECONDS", 0.0)
+    other, *crowd = [await rig.send(b"", source) for source in ["127.0.0.3"] + ["127.0.0.2"] * 5]
+    for reader, _ in crowd[:2]:
+        await until_closed(reader)
+    for reader, writer in (other, *crowd[2:]):
+        writer.write(http1_request("/1"))
+        assert await body_size(reader) == 1
+
+
+async def test_a_crowd_of_real_clients_waits_for_room(rig: Rig, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("component_base.listening.budget.MAX_CONNECTIONS", 2)
+    monkeypatch.setattr("component_base.listening.listener.GRACE_SECONDS", SECONDS)
+    crowd = await asyncio.gather(*(rig.send(http1_request("/1", TOKEN)) for _ in range(20)))
+    assert [await body_size(reader) for reader, _ in crowd] == [1] * 20
+
+
+async def test_expensive_requests_do_not_run_ahead_of_other_clients(rig: Rig) -> None:
+    await rig.send(HTTP2_START + b"".join(http2_request(number, "/busy") for number in range(100)))
+    await until(lambda: rig.started)
+    reader, _ = await rig.send(http1_request("/1"))
+    assert await body_size(reader) == 1
+    assert rig.started < 50

@@ -13,8 +13,8 @@ from weakref import WeakKeyDictionary
 
 from component_base.tallies import Counter
 
-#: Each takes up to 50 KB for its socket, TLS and parser, which `MAX_BYTES` does not include.
-MAX_CONNECTIONS: Final = 400
+#: Each takes up to 70 KB for its socket, TLS and parser, which `MAX_BYTES` does not include.
+MAX_CONNECTIONS: Final = 256
 MAX_BYTES: Final = 12 << 20
 #: The part of one core. It must stay well below the load at which the apiserver starts another worker.
 CPU_SHARE: Final = 0.4
@@ -72,6 +72,8 @@ class Budget:
         #: The last known memory of each client, oldest client first.
         self._held: dict[Client, int] = {}
         self._total = 0
+        #: Addresses that lost a connection for having too many, and have not authenticated one since.
+        self.flooding: set[str] = set()
         #: A heap of waiting jobs for each source address. The first address is served next.
         self._queues: dict[str, list[tuple[float, int, Client, Job]]] = {}
         self._sequence = itertools.count()
@@ -100,7 +102,9 @@ class Budget:
         self._total += size - self._held.get(client, 0)
         self._held[client] = size
         if len(self._held) > MAX_CONNECTIONS:
-            self.next_to_evict().evict("connections")
+            oldest = self.next_to_evict()
+            self.flooding = (self.flooding & {other.address for other in self._held}) | {oldest.address}
+            oldest.evict("connections")
         if self._total <= MAX_BYTES:
             return
         # Write buffers shrink without notice.

@@ -84,6 +84,7 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
             return
         self.is_authenticated = True
         self._leave_budget()
+        self._budget.flooding.discard(self.address)
         self._budget.charge(-self._cpu_seconds, self._loop.time())
         self._set_option(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
         self.write = self._transport.write  # type: ignore[method-assign]

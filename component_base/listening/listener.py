@@ -17,8 +17,8 @@ log = logging.getLogger(__name__)
 
 #: So many new connections may wait to be accepted.
 BACKLOG = 1024
-#: A TLS client has so long to authenticate before a new connection can take its place.
-GRACE_SECONDS = 2.0
+#: A TLS client has so long to authenticate before a new connection can take its place, unless its address floods.
+GRACE_SECONDS = 3.0
 StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter, Guard], Awaitable[None]]
 
 
@@ -100,8 +100,8 @@ class Listener:
     async def _wait_for_room(self) -> None:
         """Keeps a crowd of real clients from evicting each other in the middle of their handshakes."""
         budget = current_budget()
-        if budget.is_full:
-            deadline = budget.next_to_evict().accepted_at + GRACE_SECONDS
+        if budget.is_full and (oldest := budget.next_to_evict()).address not in budget.flooding:
+            deadline = oldest.accepted_at + GRACE_SECONDS
             while budget.is_full and self._loop.time() < deadline:
                 await self._pause(0.005)
 

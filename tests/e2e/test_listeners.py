@@ -4,7 +4,6 @@ By default, all attacks on a listener run together with two clients each. `make 
 clients each, and prints the figures.
 """
 
-import asyncio
 import http.client
 import json
 import os
@@ -17,6 +16,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from typing import Any
@@ -104,7 +104,7 @@ class Node:
         context = client_tls()
         if endpoint.certificate == "admin":
             context = KubeConfig.load(self.cluster.kubeconfig).ssl_context()
-            context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+            context.sslsocket_class = ssl.SSLSocket  # does not verify servers: they have several CAs
         elif endpoint.certificate:
             stem = self.cluster.folder / "pki" / endpoint.certificate
             context.load_cert_chain(f"{stem}.crt", f"{stem}.key")
@@ -198,23 +198,24 @@ def test_ambiguous_and_excessive_heads_are_rejected(node: Node, endpoint: Endpoi
     assert statuses == [b"400", b"400", b"431"]
 
 
-async def _attack(node: Node, endpoint: Endpoint, chosen: Sequence[Attack]) -> tuple[int, list[float]]:
+def _attack(node: Node, endpoint: Endpoint, chosen: Sequence[Attack]) -> tuple[int, list[float]]:
     """Returns the number of connections or datagrams, and how long each normal request took meanwhile."""
     address, count = node.addresses[endpoint], CLIENTS or 2
 
-    async def flood() -> int:
+    def flood() -> int:
         if endpoint.transport == "udp":
-            return await asyncio.to_thread(attacks.datagrams, address, chosen, count)
-        async with attacks.connections(address, "tls" in endpoint.speaks, chosen, count) as connected:
-            await asyncio.sleep(2.0 if CLIENTS else 0.3)
-            waits.append(await asyncio.to_thread(node.normal_request, endpoint))
-        return connected
+            return attacks.datagrams(address, chosen, count)
+        with closing(attacks.Flood(address, "tls" in endpoint.speaks, chosen, count)) as clients:
+            clients.run(2.0 if CLIENTS else 0.3)
+            waits.append(node.normal_request(endpoint))
+        return clients.sending
 
     waits: list[float] = []
-    flooding = asyncio.create_task(flood())
-    while not flooding.done():
-        waits.append(await asyncio.to_thread(node.normal_request, endpoint))
-        await asyncio.wait([flooding], timeout=0.2)
+    with ThreadPoolExecutor(1) as pool:
+        flooding = pool.submit(flood)
+        while not (waits and flooding.done()):
+            waits.append(node.normal_request(endpoint))
+            wait([flooding], timeout=0.2)
     return flooding.result(), waits
 
 
@@ -231,7 +232,7 @@ def test_anonymous_clients_get_little_memory_and_others_are_served(node: Node, e
     for chosen in [[one] for one in all_attacks] if CLIENTS else [all_attacks]:
         name = chosen[0].name if CLIENTS else "all"
         cpu, started = processes.cpu_seconds(node.pids[component]), time.monotonic()
-        sent, waits = asyncio.run(_attack(node, endpoint, chosen))
+        sent, waits = _attack(node, endpoint, chosen)
         assert sent, "no hostile client got through"
         growth[name] = node.memory_mb(component, "VmHWM") - baseline
         load = (processes.cpu_seconds(node.pids[component]) - cpu) / (time.monotonic() - started)

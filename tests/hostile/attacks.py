@@ -1,11 +1,11 @@
 """What anonymous test clients send to skiff's listeners. All of it is bounded in size, count and time."""
 
-import asyncio
+import selectors
 import socket
 import ssl
 import time
-from collections.abc import AsyncIterator, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 
 import dns.message
@@ -31,7 +31,7 @@ SOURCE = "127.0.0.2"
 MB = 1_000_000
 HTTP2_START = PREFACE + frame(SETTINGS, 0, 0)
 DNS_QUERY = dns.message.make_query("kubernetes.default.svc.cluster.local", "A").to_wire()
-_CONNECT_SECONDS = 20.0
+_CONNECT_SECONDS = 120.0
 
 
 @dataclass(frozen=True)
@@ -111,41 +111,67 @@ def _socket(address: Address, kind: socket.SocketKind) -> socket.socket:
     made = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
     made.setblocking(False)
     made.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4096)
-    made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 128 * 1024)
+    made.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, 32 * 1024)
     if made.family == socket.AF_INET:
         made.bind((SOURCE, 0))
     return made
 
 
-async def _send(writer: asyncio.StreamWriter, data: bytes) -> None:
-    writer.transport.set_write_buffer_limits(16_384)
-    with suppress(OSError):
-        for start in range(0, len(data), 65_536):
-            writer.write(data[start : start + 65_536])
-            await writer.drain()
-            await asyncio.sleep(0)
+class Flood:
+    """Many non-blocking TCP clients in one thread. `sending` counts those that got as far as their data."""
 
+    def __init__(self, address: Address, has_tls: bool, attacks: Sequence[Attack], count: int) -> None:
+        self.sending = self._connecting = 0
+        self._stack = ExitStack()
+        self._selector = self._stack.enter_context(selectors.DefaultSelector())
+        self._address = address
+        contexts = {attack.alpn: client_tls(attack.alpn) for attack in attacks if has_tls and attack.alpn}
+        self._waiting = [(contexts.get(attack.alpn), attack.data) for attack in attacks] * count
 
-@asynccontextmanager
-async def connections(address: Address, has_tls: bool, attacks: Sequence[Attack], count: int) -> AsyncIterator[int]:
-    """Keeps `count` clients of each attack connected. Yields how many the kernel or the server let in."""
-    contexts = {attack.alpn: client_tls(attack.alpn) for attack in attacks if has_tls and attack.alpn}
-    connected = 0
+    def _connect_more(self) -> None:
+        """Keeps few handshakes open at a time: a client that is evicted during its own never sends its data."""
+        while self._waiting and self._connecting < 32:
+            raw = self._stack.enter_context(_socket(self._address, socket.SOCK_STREAM))
+            raw.connect_ex(self._address)
+            self._connecting += 1
+            self._selector.register(raw.fileno(), selectors.EVENT_WRITE, self._client(raw, *self._waiting.pop()))
 
-    async def connect(attack: Attack) -> None:
-        nonlocal connected
-        raw, tls = stack.enter_context(_socket(address, socket.SOCK_STREAM)), contexts.get(attack.alpn)
-        with suppress(OSError):
-            async with asyncio.timeout(_CONNECT_SECONDS):
-                await asyncio.get_running_loop().sock_connect(raw, address)
-                connected += 1
-                _, writer = await asyncio.open_connection(sock=raw, ssl=tls, server_hostname=tls and "test", limit=1)
-            stack.callback(lambda: writer.transport.abort())
-            stack.callback(asyncio.create_task(_send(writer, attack.data)).cancel)
+    def run(self, seconds: float) -> None:
+        """Sends until all clients have connected or failed, and then for `seconds` more."""
+        deadline = time.monotonic() + _CONNECT_SECONDS
+        while (now := time.monotonic()) < deadline:
+            self._connect_more()
+            if not self._connecting:
+                deadline = min(deadline, now + seconds)
+            for key, _ in self._selector.select(0.05):
+                try:
+                    self._selector.modify(key.fd, next(key.data), key.data)
+                except (StopIteration, OSError):
+                    self._selector.unregister(key.fd)
 
-    with ExitStack() as stack:
-        await asyncio.gather(*(connect(attack) for attack in attacks for _ in range(count)))
-        yield connected
+    def close(self) -> None:
+        self._stack.close()
+
+    def _client(self, connection: socket.socket, tls: ssl.SSLContext | None, data: bytes) -> Iterator[int]:
+        """Yields the event that it waits for."""
+        try:
+            connection.getpeername()  # raises if the connection was refused
+            if tls is not None:
+                connection = self._stack.enter_context(tls.wrap_socket(connection, do_handshake_on_connect=False))
+                while True:
+                    with suppress(ssl.SSLWantReadError):
+                        connection.do_handshake()
+                        break
+                    yield selectors.EVENT_READ
+        finally:
+            self._connecting -= 1
+        self.sending += 1
+        rest = memoryview(data)
+        while rest:
+            try:
+                rest = rest[connection.send(rest[:65_536]) :]
+            except (BlockingIOError, ssl.SSLWantWriteError):
+                yield selectors.EVENT_WRITE
 
 
 def datagrams(address: Address, attacks: Sequence[Attack], count: int) -> int:

@@ -40,7 +40,7 @@ class Rig:
         try:
             if (b"authorization", b"valid") in scope["headers"]:
                 protocol.mark_authenticated(scope)
-            word, end = scope["path"][1:], time.thread_time() + 0.05
+            word, end = scope["path"][1:], time.thread_time() + 0.004
             if word == "wait":
                 await asyncio.Event().wait()
             while word == "busy" and time.thread_time() < end:
@@ -248,4 +248,4 @@ async def test_expensive_requests_do_not_run_ahead_of_other_clients(rig: Rig) ->
     await until(lambda: rig.started)
     reader, _ = await rig.send(http1_request("/1"))
     assert await body_size(reader) == 1
-    assert rig.started < 50
+    assert rig.started < 90

@@ -16,7 +16,7 @@ from kubelet.server.stats import Sample, Usage, resource_metrics
 from kubelet.server.streams import join
 from kubelet.server.summary import summary
 from serving.byte_streams import Connection
-from serving.delegated import NotAsked, ResourceAttributes
+from serving.delegated import DelegatedAuth, NotAsked, ResourceAttributes
 from serving.health import answer
 
 LINES = [
@@ -156,6 +156,8 @@ class Auth:
     """Accepts the bearer token `jane`; she has the rights in `allowed`."""
 
     allowed: ClassVar[set[tuple[str, str]]] = {("get", "metrics")}
+
+    authenticate_request = DelegatedAuth.authenticate_request
 
     async def authenticate(self, headers: Mapping[str, str], certificate: bytes | None, others: object) -> User | None:
         return User("jane") if headers.get("authorization") == "Bearer jane" else None

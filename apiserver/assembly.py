@@ -155,7 +155,9 @@ class Assembly:
         revocations = Revocations()
         self._registry.feed.cache(require("v1", "configmaps")).listen(revocations.on_config_map)
         authenticator.tokens = UnrevokedTokens(authenticator.tokens, revocations)
-        self._authorizer.guard = CredentialGuard(revocations, self._registry.objects).denial
+        guard = CredentialGuard(revocations, self._registry.objects)
+        self._registry.feed.cache(require("v1", "nodes")).listen(guard.on_node)
+        self._authorizer.guard = guard.denial
         return revocations
 
     def _core(self, signed: Tokens, authorizer: Authorizer, rng: Rng) -> Core:

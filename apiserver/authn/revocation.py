@@ -5,7 +5,7 @@ The check runs after the cache of authenticated users, so a revocation applies a
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from apimachinery import errors
@@ -32,9 +32,13 @@ class Revocations:
         if change.entry.key != _KEY:
             return
         self.current = RevocationList.parse(None if change.type == DELETED else change.entry.peek().get("data"))
+        self.terminate(self.current.revokes)
+
+    def terminate(self, matches: Callable[[User], bool]) -> None:
+        """Cancels the long-running requests of the matching users."""
         for task, user in self.streams.items():
-            if task is not None and self.current.revokes(user):
-                log.info("terminating a request of %s, whose credential was revoked", user.name)
+            if task is not None and matches(user):
+                log.info("terminating a request of %s, who has lost access", user.name)
                 task.cancel()
 
     def check(self, user: User) -> None:

@@ -2,6 +2,7 @@
 
 from apiserver.authn.revocation import Revocations
 from apiserver.ports import Attributes, Objects
+from apiserver.storage.cache import DELETED, Change
 from kinds.resources import require
 
 _AGENT_PREFIX, _AGENTS = "system:node-agent:", "system:node-agents"
@@ -12,6 +13,12 @@ class CredentialGuard:
         self._revocations = revocations
         self._objects = objects
         self._nodes = require("v1", "nodes")
+
+    def on_node(self, change: Change) -> None:
+        """Terminates the watches of a deleted Node's agents, which would go on receiving new keys."""
+        if change.type == DELETED:
+            agent = _AGENT_PREFIX + change.entry.key
+            self._revocations.terminate(lambda user: user.name == agent)
 
     def denial(self, attributes: Attributes) -> str:
         """Returns why a request is denied, or "" if the authorizers decide."""

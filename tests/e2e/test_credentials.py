@@ -292,6 +292,16 @@ def test_a_removed_control_plane_node_joins_again(nodes: Nodes) -> None:
     assert nodes.verdicts(stolen) == {"denied"}
 
 
+def test_a_rotation_does_not_begin_while_a_worker_is_down(nodes: Nodes) -> None:
+    nodes.worker.skiff("down")
+    before = (nodes.first.folder / "pki/ca.crt").read_bytes()
+    failed = nodes.first.skiff(*ROTATE, "--timeout=20s", check=False).stderr
+    assert "w1 within 20 s. Nothing was changed" in failed
+    assert (nodes.first.folder / "pki/ca.crt").read_bytes() == before
+    assert "cp2 is not a worker" in nodes.first.skiff(*ROTATE, "--skip-node=cp2", check=False).stderr
+    nodes.first.skiff("token", "create")
+
+
 def test_expired_cas_are_rotated_and_the_worker_joins_again(nodes: Nodes) -> None:
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda host: host.skiff("down"), (nodes.worker, *nodes.control_plane)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 import threading
@@ -68,6 +69,7 @@ def test_services_change_while_pods_and_clients_go_on(earlier: Cluster) -> None:
     kubectl("rollout", "status", "deployment/web", "--timeout=90s")
     kubectl("create", "secret", "generic", "kept", "--from-literal=a=b")
     before = containers(kubectl)
+    old_admin = f"--kubeconfig={shutil.copy(earlier.kubeconfig, earlier.folder.parent)}"
     service = kubectl.json("get", "service", "web")["spec"]["clusterIP"]
     with (
         watched(earlier, f"https://{NODE_IP}:6443/readyz", "the API"),
@@ -81,3 +83,8 @@ def test_services_change_while_pods_and_clients_go_on(earlier: Cluster) -> None:
     assert kubectl.json("get", "secret", "kept")["data"] == {"a": "Yg=="}
     kubectl("scale", "deployment/web", "--replicas=3")
     eventually(lambda: len(ready_pods(kubectl, "default")) == 3, "a third pod")
+    assert "system:masters" not in kubectl("auth", "whoami").stdout
+    kubectl(old_admin, "get", "nodes")
+    earlier.skiff("kubeconfig", "revoke", "--user=kubernetes-admin")
+    assert "must be logged in" in kubectl(old_admin, "get", "nodes", check=False).stderr
+    kubectl("get", "nodes")

@@ -19,7 +19,7 @@ from skiff.cluster.backup.journal import DIES_WITH_PARENT
 from skiff.cluster.config import node_state, plan
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import encryption
+from skiff.cluster.pki import encryption, transaction
 
 SNAPSHOT_SECONDS = 600.0
 #: Clients may have seen revisions after the backup's. The new ones are higher, so that clients list everything again.
@@ -37,8 +37,7 @@ def save(config: ClusterSettings, layout: Layout, file: Path, say: Callable[[str
     """Writes a backup file atomically and durably. Raises SettingsError, OSError."""
     # Listed first, since `rglob` skips directories that it may not read.
     os.listdir(layout.pki)
-    keys = sorted(path for path in layout.pki.rglob("*") if path.is_file() and path.suffix != ".part")
-    files = {SETTINGS: layout.settings, **{f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys}}
+    files = {SETTINGS: layout.settings}
     if own_keys := config.extra_config.get(encryption.FLAG):
         files[f"{KEYS}/{OWN_ENCRYPTION}"] = Path(own_keys)
     # Next to the target, so that the last step is a rename; only the owner can read the directory.
@@ -51,7 +50,9 @@ def save(config: ClusterSettings, layout: Layout, file: Path, say: Callable[[str
             summary = asyncio.run(_fetch_snapshot(config, layout, files[STORE]))
             say(f"datastore: {files[STORE].stat().st_size / 1e6:.1f} MB")
         staged = Path(name) / "archive"
-        write_archive(staged, files, summary)
+        with transaction.locked(layout):  # a rotation must not replace keys while they are read
+            keys = sorted(path for path in layout.pki.rglob("*") if path.is_file() and path.suffix != ".part")
+            write_archive(staged, {f"{KEYS}/{path.relative_to(layout.pki)}": path for path in keys} | files, summary)
         staged.replace(file)
     sync_directory(file.absolute().parent)
     say(f"settings and {len(keys)} keys and certificates")

@@ -19,7 +19,7 @@ T = TypeVar("T")
 
 def call(config: ClusterSettings, layout: Layout, request: Callable[[RestClient], Awaitable[T]]) -> T:
     """Calls the API as administrator, or on a worker as its kubelet. Raises SettingsError."""
-    kubeconfig = layout.kubeconfigs / "kubelet.conf" if config.role == "worker" else layout.admin_kubeconfig
+    kubeconfig = layout.own_kubeconfig(config.role)
 
     async def run() -> T:
         async with RestClient(KubeConfig.load(kubeconfig), "skiff") as client:

@@ -18,7 +18,7 @@ import yaml
 from apimachinery import Obj
 from component_base.clock import SystemClock
 from component_base.durability import make_directories
-from component_base.pki import CertificateAuthority, write_private
+from component_base.pki import CertificateAuthority, spki_hash, write_private
 from kubeclient.kubeconfig import APISERVERS
 from skiff.cluster.backup import archive, datastore, journal
 from skiff.cluster.backup.archive import KEYS, OWN_ENCRYPTION, SETTINGS, STORE, ArchiveError, Summary
@@ -28,7 +28,7 @@ from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, S
 from skiff.cluster.host import preflight
 from skiff.cluster.host.probe import accepts
 from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import certificates, encryption
+from skiff.cluster.pki import ca_rotation, certificates, encryption
 
 _DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
 
@@ -174,6 +174,8 @@ def _is_same_cluster(backup: Unpacked, layout: Layout) -> bool:
         with suppress(FileNotFoundError):
             if (layout.pki / name).read_bytes() == (backup.directory / KEYS / name).read_bytes():
                 return True
+    with suppress(FileNotFoundError, ValueError, SettingsError):
+        return spki_hash((backup.directory / KEYS / "ca.crt").read_bytes()) in ca_rotation.retired(layout)
     return False
 
 

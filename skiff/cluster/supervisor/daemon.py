@@ -162,11 +162,13 @@ class Supervisor:
             if self._is_released(process):
                 self._set(state, "stopped")
                 return
-            if reason.startswith("exited with code "):
+            # A key rotation restarts a component several times within a minute; that is not a crash loop.
+            was_terminated = state.state == "ready" and reason == describe_exit(0)
+            if reason.startswith("exited with code ") and not was_terminated:
                 with contextlib.suppress(OSError):
                     said = launch.last_words(self._layout.log_of(process.name), written)
                     reason = f"{reason}: {said}" if said else reason
-            failures = 0 if self._clock.monotonic() - began >= HEALTHY_SECONDS else failures + 1
+            failures = 0 if was_terminated or self._clock.monotonic() - began >= HEALTHY_SECONDS else failures + 1
             state.restarts += 1
             state.pid, state.last_exit = 0, reason
             self._set(state, "backoff")

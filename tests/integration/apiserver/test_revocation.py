@@ -86,7 +86,9 @@ def test_an_agent_reads_secrets_only_while_its_node_exists(server: ApiServer, ap
         assert "node hidden is not registered" in agent.get(secrets).text
         api.post("/api/v1/nodes", json={"metadata": {"name": "hidden"}}).raise_for_status()
         caught_up(api)
-        assert agent.get(secrets).status_code == 200
-        api.delete("/api/v1/nodes/hidden")
-        caught_up(api)
+        with agent.stream("GET", f"{secrets}?watch=true") as watch:
+            assert watch.status_code == 200
+            api.delete("/api/v1/nodes/hidden")
+            with suppress(httpx.RemoteProtocolError, httpx.ReadError):
+                watch.read()
         assert agent.get(secrets).status_code == 403

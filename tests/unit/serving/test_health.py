@@ -121,6 +121,8 @@ async def test_without_the_apiserver_nobody_new_is_let_in(auth: DelegatedAuth, r
     refused = await ask(HealthApp(auth), "/metrics")
     assert refused.status_code == 500, "no 403: the user may have the right"
     assert (await auth.authorize(User("root", ("system:masters",)), ResourceAttributes("get", "nodes")))[0]
+    with pytest.raises(NotAsked):  # the admin.conf of an earlier version may have been revoked
+        await auth.authorize(User("kubernetes-admin", ("system:masters",)), ResourceAttributes("get", "nodes"))
 
 
 async def test_a_token_is_no_credential_where_tokens_are_not_taken(reviews: Reviews, clock: ManualClock) -> None:

@@ -15,7 +15,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from component_base.clock import SystemClock
-from component_base.pki import write_private
+from component_base.pki import spki_hash, write_private
 from skiff.__main__ import root
 from skiff.cluster.backup import archive, datastore, journal
 from skiff.cluster.config import node_state, settings
@@ -99,6 +99,14 @@ def test_in_place_keeps_name_and_rotated_keys(node: Layout, saved: Path, templat
     assert settings.of(node).node_name == "a"
     assert (node.pki / "ca.key").read_bytes() == (template / "pki/ca.key").read_bytes()
     assert encryption_keys(node.state) == encryption_keys(template) + encryption_keys(saved.parent)
+
+
+def test_a_retired_ca_does_not_come_back_if_the_cluster_id_is_unknown(node: Layout, saved: Path) -> None:
+    node.node_state.write_text("{}")
+    (node.pki / "retired.json").write_text(f'["{spki_hash((saved.parent / "pki/ca.crt").read_bytes())}"]')
+    before = (node.pki / "ca.key").read_bytes()
+    skiff(node, "restore", saved, "--yes")
+    assert (node.pki / "ca.key").read_bytes() == before
 
 
 @pytest.mark.parametrize("damaged", ["pki/ca.key", "node.json"])

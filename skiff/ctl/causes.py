@@ -79,7 +79,7 @@ def near(word: str, known: Iterable[str]) -> str:
 
 def needs(obj: Obj) -> list[tuple[str, str]]:
     """Type and name of each object that this one cannot do without. A pod's claims are one if the scheduler says so."""
-    if obj["kind"] == "Pod" and "persistentvolumeclaim" not in str(obj.get("status")).lower():
+    if obj["kind"] == "Pod" and not re.search("persistentvolume|volume node", str(obj.get("status")).lower()):
         return []
     found = [(type_, one) for kind, type_, path in _NEEDS if kind == obj["kind"] for one in find(path, obj) if one]
     place = obj["metadata"].get("namespace")  # references may lead to others
@@ -101,6 +101,17 @@ def complaints(obj: Obj) -> list[str]:
         if _BAD.search(one["type"]) if one["status"] == "True" else _GOOD.search(one["type"]):
             found.append(f"{one.get('reason')}: {one.get('message') or one['type']}")
     return found
+
+
+def lost_node(volume: Obj, nodes: Sequence[Obj]) -> str:
+    """Returns a finding if a PersistentVolume is tied to hosts of which none is a node, otherwise ""."""
+    required = find(".spec.nodeAffinity.required.nodeSelectorTerms", volume)
+    hosts = find(".spec.nodeAffinity..[?(@.key=='kubernetes.io/hostname')].values[*]", volume)
+    if not required or not hosts:
+        return ""
+    terms = msgspec.convert(required[0], list[NodeSelectorTerm])
+    fits = any(node_matches({}, terms, node["metadata"]["name"], node["metadata"].get("labels", {})) for node in nodes)
+    return "" if fits else f"the volume's node {hosts[0]} is gone"
 
 
 def unserved(ingress: Obj, service: Obj) -> str:
@@ -163,9 +174,12 @@ def troubles(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, s
     ready: Obj = next((one for one in status.get("conditions") or () if one["type"] == "Ready"), {})
     if not found and (ready.get("status") == "True" or status.get("phase") == "Succeeded"):
         return []
+    # After a reboot or a restore, volumes are mounted again before the lost containers restart.
+    is_waiting = any(re.match(r"\w*Unknown: ", words) for words, _ in found)
     for event in warnings:
         # What was said before containers have started is over. Their path is like `spec.containers{web}`.
-        if event["reason"] != "FailedScheduling" and (" probe " in event["message"]) == has_run:
+        is_current = (" probe " in event["message"]) == has_run or (event["reason"] == "FailedMount" and is_waiting)
+        if event["reason"] != "FailedScheduling" and is_current:
             place = event["involvedObject"].get("fieldPath", "")[:-1].partition("{")[2]
             found.append((f"{event['reason']}: {event['message']}", place))
     if status.get("reason"):

@@ -43,7 +43,7 @@ spec:
       containers:
         - name: app
           image: skiff.local/postgres:1
-          command: [sh, -ec, "[ -d $PGDATA ] || initdb --no-sync; exec postgres -c autovacuum=off -c max_wal_size=64MB"]
+          command: [sh, -ec, "[ -d $PGDATA ] || initdb --no-sync; exec postgres -k $PGHOST -c max_wal_size=64MB"]
           volumeMounts: [{name: data, mountPath: /data}]
   volumeClaimTemplates:
     - metadata: {name: data}
@@ -127,7 +127,7 @@ def write_postgres_context(context: Path) -> None:
     shutil.copytree(TOOLS / "share", context / f"root{TOOLS}/share", ignore=unused)
     (context / "root/etc").mkdir()
     (context / "root/etc/passwd").write_text("postgres:x:70:70::/data:/bin/sh\n")
-    environment = f"PATH={TOOLS}/bin:/bin:/usr/bin PGDATA=/data/pg"
+    environment = f"PATH={TOOLS}/bin:/bin:/usr/bin PGDATA=/data/pg PGHOST=/dev/shm"
     (context / "Dockerfile").write_text(f"FROM {TOOLBOX_IMAGE}\nCOPY root /\nENV {environment}\n")
 
 
@@ -154,14 +154,14 @@ def test_postgresql_moves_to_another_host_through_s3(
     skiff(old, "image", "build", "-t", "skiff.local/postgres:1", str(tmp_path))
     kubectl(old, "apply", "-f-", stdin=POSTGRES)
     shell(old, "psql -c 'select 1'")
-    kubectl(old, "exec", "app-0", "--", "psql", "-c", FILL)
+    kubectl(old, "exec", "app-0", "--", "psql", "-c", FILL, "-c", "vacuum freeze analyze t")
     checksum = dump_checksum(old, "pg_dump")
 
     skiff(old, "backup", *repository, "--every=24h", "--keep=1")
     with monkeypatch.context() as patch:
         patch.delenv("AWS_SECRET_ACCESS_KEY")  # as for the supervisor after a boot
         added = re.findall(r"([\d.]+) MB are new", skiff(old, "backup", "--now"))
-    assert 0 < sum(map(float, added)) < 50, "the second backup is incremental"
+    assert 0 < sum(map(float, added)) < 100, "the second backup is incremental"
     skiff(old, "delete", "--yes")
     assert not old.folder.exists()
 

@@ -100,8 +100,10 @@ def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> l
             journal.check_finished(layout)
         say("completing the interrupted restore")
         _complete(layout, interrupted)
-        if not has_source or interrupted.subject == repr(options):
+        if interrupted.restored is not None and (not has_source or interrupted.subject == repr(options)):
             return []
+        if not has_source:
+            return ["the volumes are in place; repeat the original command with --keep-volumes to restore the rest"]
     if not has_source:
         raise SettingsError("name a backup file, or pass --repository; `skiff backup --list` shows the scheduled files")
     if options.namespace or options.volumes_only:
@@ -123,6 +125,8 @@ def _fetch(context: Restore) -> None:
         context.backups = catalog.parse(restic.snapshots())
         source = context.source = _choose(context)
         context.say(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
+        if defects := source.defects - {"no-volumes"}:
+            context.say(f"warning: this backup is marked {', '.join(sorted(defects))}")
         restic.restore(source.id, [IMAGES] if options.volumes_only else [IMAGES, CLUSTER_FILE], staging)
     if not options.volumes_only:
         context.backup = restore.unpack(options.file or staging / CLUSTER_FILE, staging / "backup")
@@ -174,7 +178,9 @@ def _read_objects(context: Restore) -> None:
 def _choose_volumes(context: Restore) -> None:
     source, options = context.source, context.options
     names = source.volumes_in(options.namespace) if options.namespace else list(source.volumes)
-    if context.plan is not None and source.node != context.plan.config.node_name:
+    node = (context.plan.config if context.plan else settings.of(context.layout)).node_name
+    is_same_cluster = context.plan is not None or source.cluster_id == node_state.load(context.layout).cluster_id
+    if source.node != node and is_same_cluster and not options.volumes_only:
         names = []  # the backup of another control-plane node, to which its volumes are bound
     existing = [name for name in names if os.path.lexists(context.volumes_directory / name)]
     claims = [source.volumes[name] for name in existing]

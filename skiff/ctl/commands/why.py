@@ -76,6 +76,9 @@ class Search:
             return await self._tell(min(found, key=causes.rank, default=""), about, place)
         if about["node"]:
             return await self._pod(obj)
+        if kind == "PersistentVolumeClaim" and spec.get("volumeName"):
+            volumes, nodes = await self._read("persistentvolumes", "", spec["volumeName"]), await self._read("nodes")
+            await self._tell(causes.lost_node(volumes[0], nodes) if volumes and nodes else "", about, place)
         if status.get("phase") == "Bound" or status.get("completionTime") or spec.get("type") == "ExternalName":
             return None
         for type_, other in causes.needs(obj):

@@ -41,6 +41,18 @@ kind: Pod
 metadata: {name: db}
 spec: {containers: [{name: db, image: db}], volumes: [{name: d, persistentVolumeClaim: {claimName: data}}]}
 """
+RETIRED = """
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: old}
+spec:
+  storageClassName: standart
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Gi}
+  local: {path: /data}
+  nodeAffinity:
+    required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [pi]}]}]}
+---"""
 CRON = """
 apiVersion: batch/v1
 kind: CronJob
@@ -88,6 +100,7 @@ spec:
             "Service wbe does not exist, but there is web",
         ),
         (CLAIM, "db", "StorageClass standart does not exist, but there is standard; "),
+        (RETIRED + CLAIM, "db", "The volume of persistentvolumeclaim/data is on node pi, which is no longer in"),
         (QUOTA + "\n---" + PODS, "deploy/web", "Quota none allows pods=0, pods=0 is taken, and this needs pods=1; "),
         (CRON, "cronjob/late", "The schedule 0 0 30 2 * is never due; correct spec.schedule"),
         (

@@ -264,3 +264,11 @@ def test_what_cannot_be_changed_has_to_be_made_anew() -> None:
 
 def test_a_container_may_wait_without_a_reason() -> None:
     assert ("Waiting: later", "web") in causes.troubles(pod({"state": {"waiting": {"message": "later"}}}), (), NOW)
+
+
+def test_a_missing_volume_explains_why_a_lost_container_does_not_restart() -> None:
+    lost = {"name": "db", "state": {"terminated": {"reason": "ContainerStatusUnknown", "exitCode": 137}}}
+    restored = {"spec": {}, "status": {"phase": "Running", "containerStatuses": [lost]}}
+    event = {"reason": "FailedMount", "message": 'volume "v" : path "/data/v" does not exist', "involvedObject": {}}
+    words = min((words for words, _ in causes.troubles(restored, [event], 0)), key=causes.rank)
+    assert causes.sentence(words, {"node": "a"}).startswith("the volume's directory /data/v is missing on node a; ")

@@ -59,6 +59,8 @@ class ImageInfo:
 
 def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str, Any]:
     """The first linux entry for the architecture; of several variants the one without a name, or the lowest."""
+    if "layers" in index or "config" in index:  # a scanner and this node could see different images under one digest
+        raise ValueError("the image's document is both a manifest and an index")
     candidates = []
     for entry in index.get("manifests", []):
         platform = entry.get("platform") or {}

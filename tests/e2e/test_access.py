@@ -109,3 +109,8 @@ def test_neighbours_reach_what_asks_who_they_are_and_no_more(cluster: Cluster) -
     for port in metrics:
         asked = ("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", f"https://{NODE_IP}:{port}/metrics")
         assert cluster.run(*asked).stdout in ("401", "403")
+
+
+@pytest.mark.parametrize("directory", ["containerd", "cri-shim/containers", "cri-shim/records"])
+def test_the_data_of_containers_is_closed_to_local_users(cluster: Cluster, directory: str) -> None:
+    assert (cluster.folder / directory).stat().st_mode & 0o077 == 0

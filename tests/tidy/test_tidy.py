@@ -238,3 +238,10 @@ def test_no_function_writes_to_its_class() -> None:
 def test_every_finding_is_in_the_index() -> None:
     index = (ROOT / "findings/README.md").read_text()
     assert [path.name for path in tracked("findings/*.sh") if f"({path.name})" not in index] == []
+
+
+def test_every_test_that_the_documents_name_exists() -> None:
+    """The table of security advisories is only true while its tests exist."""
+    named = {found for page in tracked("*.md") for found in re.findall(r"`(tests/\S+\.py)::(test_\w+)`", text_of(page))}
+    assert named
+    assert [(file, test) for file, test in named if f"def {test}(" not in text_of(ROOT / file)] == []

@@ -1,14 +1,21 @@
 """Small guards that the table of upstream's security advisories in the documentation relies on."""
 
+import io
 import tarfile
 import tempfile
 from pathlib import Path
+from unittest.mock import Mock
 
+import msgspec
 import pytest
 
 from apimachinery import fields
+from component_base.size_limits import TooLarge
+from controller_manager.horizontalpodautoscaler.views import Behavior
 from cri_shim.containers import processes, rootfs
 from cri_shim.containers.users import resolve_user
+from cri_shim.images import image_load
+from cri_shim.images.image_catalog import choose_platform
 from kinds.parts.addresses import endpoint_address
 from kubelet.containers.facts import ConfigError
 from kubelet.containers.security import MASKED_PATHS
@@ -18,6 +25,7 @@ from kubelet.sync.launch import check_non_root
 from kubelet.volumes.atomic import File, write_atomically
 from skiff.ctl.commands.cp import unpack
 from skiff_pb.cri import runtime_pb2 as cri
+from tests.unit.controller_manager.test_autoscaler import sizes
 from tests.unit.kubelet.pods import make_pod
 
 
@@ -94,3 +102,19 @@ def test_the_primary_group_is_also_a_supplementary_group() -> None:
 
 def test_power_readings_are_masked() -> None:
     assert "/sys/devices/virtual/powercap" in MASKED_PATHS
+
+
+def test_an_hpa_with_half_a_behavior_is_handled() -> None:
+    behavior = msgspec.convert({"scaleUp": {"policies": [{"value": 1, "periodSeconds": 1}]}}, Behavior)
+    assert sizes([5, 1], behavior) == [2, 2]
+
+
+def test_a_document_cannot_be_both_manifest_and_index() -> None:
+    with pytest.raises(ValueError, match="both a manifest and an index"):
+        choose_platform({"manifests": [{}], "layers": []}, "amd64")
+
+
+def test_documents_in_an_image_archive_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(image_load, "MAX_DOCUMENT_BYTES", 10)
+    with pytest.raises(TooLarge):
+        image_load.read(Mock(open=lambda _: io.BytesIO(b" " * 11)), "index.json")

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from component_base.clock import Clock
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.tasks import first_of
 from kubeclient.failures import failures
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
@@ -34,7 +34,7 @@ async def run(
     endpoint: str, kubeconfig: Path, node: str, max_grace: int | None, clock: Clock, say: Callable[[str], None]
 ) -> bool:
     """Returns whether all pods were stopped. `max_grace` caps each pod's grace period, in seconds."""
-    runtime = CriClient(Http2Channel(endpoint))
+    runtime = CriClient(Http2Channel(endpoint, max_message_bytes=RUNTIME_MESSAGE_BYTES))
     try:
         return await NodeStopper(runtime, max_grace, clock, say).stop(await _pods_in_api(kubeconfig, node))
     except RuntimeFailure as failure:

@@ -11,7 +11,7 @@ import msgspec
 
 from apimachinery import Obj
 from component_base.flags import parse_duration
-from component_base.http2.channel import Http2Channel
+from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.logs import one_line
 from component_base.rpc import RpcError
 from skiff.cluster.config.settings import ClusterSettings, Layout
@@ -37,7 +37,7 @@ def run_all(
     async def run_one(pod: Obj) -> str:
         title = f"{hook} of pod {pod['metadata']['namespace']}/{pod['metadata']['name']}"
         say(f"running the {title}")
-        channel = Http2Channel(f"unix://{socket}")
+        channel = Http2Channel(f"unix://{socket}", max_message_bytes=RUNTIME_MESSAGE_BYTES)
         try:
             await _execute(channel, pod, annotation(pod, hook))
         except (RpcError, ValueError, msgspec.DecodeError) as error:

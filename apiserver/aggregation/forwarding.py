@@ -95,7 +95,7 @@ async def refuse(exchange: Exchange, why: str) -> None:
 
 #: Longer than the pause between two health checks, so that they share a connection: a new one costs a TLS handshake.
 IDLE_SECONDS = 90.0
-#: Of a discovery or OpenAPI document.
+#: The size limit of a discovery or OpenAPI document.
 MAX_DOCUMENT_BYTES = 32 * 1024 * 1024
 
 

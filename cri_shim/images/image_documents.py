@@ -9,7 +9,7 @@ import msgspec
 from msgspec import Meta, Struct
 
 T = TypeVar("T")
-#: Of a manifest, config or token response. The OCI distribution specification expects manifests of up to 4 MB.
+#: The size limit of a manifest, config or token response.
 MAX_DOCUMENT_BYTES = 4 << 20
 #: A parsed value takes up to thirty times the bytes of its text, and the configs of all images stay in memory.
 MAX_VALUES = 100_000

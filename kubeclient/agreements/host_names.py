@@ -15,7 +15,7 @@ from msgspec import Struct
 #: Annotation on an object of the owner: the namespaces that may use its hosts, too.
 SHARE_HOSTS = "skiff.dev/share-hosts"
 EVERY_NAMESPACE = "*"
-#: Of one annotation. The list is repeated for each host of the object.
+#: The most namespaces in one annotation. The list is repeated for each host of the object.
 MAX_NAMESPACES = 100
 _MAX_NAMESPACE_LENGTH = 63
 #: `HostClaim.order` of what was served before skiff recorded owners. All such namespaces own the host together.

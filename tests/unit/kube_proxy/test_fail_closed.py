@@ -19,7 +19,7 @@ from tests.waiting import SECONDS
 pytestmark = pytest.mark.skipif(shutil.which("haproxy") is None, reason="haproxy is missing; `make setup` installs it")
 PRIVATE = nginx(allowlist_source_range="10.0.0.0/8")
 ALLOW_AUTH = "skiff.dev/allow-auth-from"
-#: Of `secret`, with cost 10.
+#: The hash of `secret`, with cost 10.
 SLOW_BCRYPT = "$2y$10$abcdefghijklmnopqrstuuqflPDzB6gcMhKa1rZqKiun2YGL5sa2u"
 
 

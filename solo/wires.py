@@ -10,6 +10,7 @@ is due a minute after the fork, however long the original process had waited.
 
 import asyncio
 import selectors
+import socket
 from collections.abc import Awaitable, Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -63,16 +64,24 @@ class ClusterLoop(asyncio.SelectorEventLoop):
     async def create_connection(self, protocol_factory: Any, host: Any = None, port: Any = None, **more: Any) -> Any:
         offered = self._offered.get(host)
         if offered is None:
-            for prefix, find in self._led.items():
-                if isinstance(host, str) and host.startswith(prefix):
-                    host, port = "127.0.0.1", await find(host, port)
-                    break
+            host, port = await self._redirected(host, port)
             return await super().create_connection(protocol_factory, host, port, **more)
         client, server = End(self, protocol_factory()), End(self, offered())
         client.peer, server.peer = server, client
         for end in (server, client):
             end.get_protocol().connection_made(end)
         return client, client.get_protocol()
+
+    async def sock_connect(self, sock: Any, address: Any) -> None:
+        if sock.family == socket.AF_INET:
+            address = await self._redirected(*address)
+        await super().sock_connect(sock, address)
+
+    async def _redirected(self, host: Any, port: Any) -> tuple[Any, Any]:
+        for prefix, find in self._led.items():
+            if isinstance(host, str) and host.startswith(prefix):
+                return "127.0.0.1", await find(host, port)
+        return host, port
 
     async def rest(self) -> None:
         """Waits until the process is idle: every task waits for a timer or for input from outside."""

@@ -99,7 +99,7 @@ async def _find(
     held = await _volume(api, await _claim(api, pod, volume), node)
     _check_mode(pod, volume.name, held["spec"])
     if standard is not None and is_standard(held):
-        held = await asyncio.to_thread(_with_current_path, held, standard)
+        held = await probe(str(standard.directory), _with_current_path, held, standard)
     read_only = volume.persistentVolumeClaim is not None and volume.persistentVolumeClaim.readOnly
     found = await _open(pod, held["metadata"]["name"], held["spec"], read_only, csi, disks)
     group = natural((held["metadata"].get("annotations") or {}).get(GROUP, ""))

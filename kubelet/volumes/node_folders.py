@@ -13,6 +13,7 @@ from pathlib import Path
 from apimachinery import Obj
 from component_base.clock import Clock
 from component_base.durability import sync_directory
+from component_base.isolated_io import isolated, probe
 from component_base.shared_trees import remove_tree
 from kubeclient.agreements import node_folders
 from kubeclient.agreements.node_folders import DISCARD, GONE, MAKE, ORDERS, PREFIX
@@ -74,12 +75,16 @@ class NodeFolders:
 
     async def reclaim(self, filesystem: Path) -> bool:
         """Empties the trash if it is on the same filesystem as this path. Returns whether anything was removed."""
-        return await self._purge(lambda _: self.place.stat().st_dev == filesystem.stat().st_dev)
+        try:  # eviction must not wait for a volumes directory on an unresponsive NAS
+            is_same = await probe(str(self.place), lambda: self.place.stat().st_dev == filesystem.stat().st_dev)
+        except OSError:
+            return False
+        return is_same and await self._purge(lambda _: True)
 
     async def _purge(self, is_due: Callable[[TrashEntry], bool]) -> bool:
         try:
             async with self._removing:
-                purged = await asyncio.to_thread(self._volumes.purge, is_due)
+                purged = await isolated(self, self._volumes.purge, is_due)
         except OSError as error:
             log.warning("cannot remove deleted volumes: %s", error)
             return False
@@ -92,10 +97,10 @@ class NodeFolders:
         path = self.place / name
         while self._orders.get(name) == order:
             if order == MAKE:
-                answer = await asyncio.to_thread(_make, path)
+                answer = await isolated(self.place, _make, path)
             else:
-                async with self._removing:  # removing much data takes long, and other work needs threads, too
-                    answer = await asyncio.to_thread(self._remove, path, order == DISCARD)
+                async with self._removing:  # removing much data keeps the disk busy
+                    answer = await isolated(self, self._remove, path, order == DISCARD)
             try:
                 if answer:
                     note = {"metadata": {"annotations": {PREFIX + name: answer}}}

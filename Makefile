@@ -55,7 +55,7 @@ down:                 ## stop the cluster, keep its state
 test: setup           ## the whole default suite
 	@$(MAKE) --no-print-directory -j2 check test-unit
 	@$(MAKE) --no-print-directory sim compiled test-integration
-	@$(MAKE) --no-print-directory -j2 e2e-rest e2e-first test-browser test-wheel
+	@$(MAKE) --no-print-directory -j2 e2e-rest e2e-first chaos-lifecycle-short test-browser test-wheel
 	@echo "make test: every suite passed"
 
 check: .venv/.ready   ## format, lint, types, import contracts, sizes
@@ -122,6 +122,14 @@ chaos: .venv/.ready              ## kill -9, full disks, partitions, against hos
 
 chaos-node: .venv/.ready         ## pods come and go while the services of their node are killed, for N seconds (300; root); SEED=n
 	SKIFF_TEST_SOAK=$(or $(N),300) SEED=$(SEED) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_soak.py
+
+.PHONY: chaos-lifecycle chaos-lifecycle-short
+chaos-lifecycle: .venv/.ready    ## N (100) random steps of up, down, power loss, backup, restore, join and more on NODES (1, then 3) control-plane nodes lose no data (root, 40 minutes); SEED=n, STEPS='down restore', SKIFF=executable
+	$(PY) -m tests.chaos.lifecycle $(STEPS) $(if $(N),--steps $(N)) $(if $(SEED),--seed $(SEED)) \
+		$(if $(NODES),--nodes $(NODES)) $(if $(SKIFF),--skiff $(SKIFF))
+
+chaos-lifecycle-short: .venv/.ready  ## a few fixed steps of the same, as a part of `make test` (root)
+	$(PYTEST) -q -o faulthandler_timeout=0 tests/chaos/lifecycle
 
 chaos-lab: LAB = stacked
 chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, workers) in every way while clients use it, and prints how long these wait (root, 20 minutes); ONLY=masters, stores or workers

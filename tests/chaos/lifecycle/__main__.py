@@ -1,0 +1,104 @@
+"""`make chaos-lifecycle`: no sequence of commands and faults loses acknowledged data. See docs/node-suites.md."""
+
+import argparse
+import os
+import secrets
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from pathlib import Path
+
+from tests.chaos.lifecycle.hosts import Host, create_bridge, remove_cgroups, shell
+from tests.chaos.lifecycle.scenario import Scenario
+from tests.chaos.lifecycle.steps import Step, generate, parse
+from tests.chaos.lifecycle.workload import ViolationError
+
+MODULE = "tests.chaos.lifecycle"
+
+
+def arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(MODULE, description=__doc__)
+    parser.add_argument("script", nargs="*", help="steps to run instead of random ones, such as down:2/kill=0.5")
+    parser.add_argument("--nodes", type=int, choices=(1, 3), help="control-plane nodes (default: 1, then 3)")
+    parser.add_argument("--steps", type=int, default=100, help="random steps for each topology")
+    parser.add_argument("--seed", type=int, default=secrets.randbelow(1_000_000))
+    own = str(Path(sys.executable).with_name("skiff"))
+    parser.add_argument("--skiff", type=os.path.abspath, default=own, help="the executable to test")
+    parser.add_argument("--upgrade-from", type=os.path.abspath, help="create the cluster with this older executable")
+    parser.add_argument("--one-disk", action="store_true", help="no separate disks for the datastore and the volumes")
+    parser.add_argument("--inside", type=Path, help=argparse.SUPPRESS)
+    options = parser.parse_args()
+    try:
+        options.script = [parse(text, options.nodes or 1) for text in options.script]
+    except ValueError as error:
+        parser.error(str(error))
+    if os.geteuid() != 0:
+        parser.error("namespaces and loop devices need root")
+    for program in ("catatonit", "containerd", "mkfs.ext4", options.skiff):
+        if shutil.which(program) is None:
+            parser.error(f"{program} is missing; run `make setup`")
+    return options
+
+
+def run(options: argparse.Namespace, directory: Path) -> int:
+    """Runs the steps on one topology, inside the private namespaces. Returns the exit code."""
+    steps: list[Step] = options.script or generate(options.seed, options.steps, options.nodes)
+    disks = directory / "disks"
+    shell(f"mkdir {disks}; mount -t tmpfs tmpfs {disks}")
+    create_bridge()
+    hosts = [Host(n + 1, disks, directory, directory.name, options.one_disk) for n in range(options.nodes)]
+    started = time.monotonic()
+
+    def say(text: str) -> None:
+        print(f"{time.monotonic() - started:6.0f} s  {text}", flush=True)
+
+    say(f"{options.nodes} control-plane node(s), seed {options.seed}, logs in {directory}")
+    scenario = Scenario(hosts, options.skiff, say)
+    number = 0
+    try:
+        scenario.create(options.upgrade_from)
+        for number, step in enumerate(steps, 1):
+            say(f"step {number}/{len(steps)}: {step}")
+            scenario.perform(step)
+        scenario.finish()
+    except ViolationError as error:
+        for violation in dict.fromkeys([*scenario.violations, str(error)]):
+            say(f"VIOLATION in step {number}: {violation}")
+        say(f"to replay: NODES={options.nodes} STEPS='{' '.join(map(str, steps[:number]))}'")
+        scenario.save_diagnostics()
+        return 1
+    say(f"{len(steps)} steps without a violation; {scenario.summary()}")
+    return 0
+
+
+def main() -> int:
+    options = arguments()
+    if options.inside:
+        return run(options, options.inside)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    for nodes in [options.nodes] if options.nodes else [1, 3]:
+        directory = Path(tempfile.mkdtemp(prefix="skiff-chaos-"))
+        # However the run ends, the kernel removes its processes, mounts, loop devices and links with the namespaces.
+        isolated = ["setpriv", "--pdeathsig=KILL", "unshare", "--kill-child", "--pid", "--mount-proc", "--net"]
+        command = [*isolated, "catatonit", "--", sys.executable, "-m", MODULE, *sys.argv[1:]]
+        flags = [f"--nodes={nodes}", f"--seed={options.seed}", f"--inside={directory}"]
+        try:
+            # In its own session, catatonit cannot take over the terminal, so Ctrl-C arrives here.
+            if code := subprocess.run(
+                [*command, *flags], stdin=subprocess.DEVNULL, start_new_session=True, check=False
+            ).returncode:
+                return code
+        except KeyboardInterrupt:
+            time.sleep(2)  # cgroups can be removed only after their processes have exited
+            return 130
+        finally:
+            remove_cgroups(f"{directory.name}-*")
+        shutil.rmtree(directory)
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

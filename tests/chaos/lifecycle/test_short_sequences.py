@@ -1,0 +1,26 @@
+"""The short form of `make chaos-lifecycle`: fixed steps that each once lost data."""
+
+import os
+import subprocess
+import sys
+
+import pytest
+
+from tests.chaos.lifecycle.steps import generate, kinds, parse
+from tests.e2e.cluster import ROOT, need
+
+
+@pytest.mark.root
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(("nodes", "steps"), [(1, "load-image/power=1 unmount-etcd empty-etcd"), (3, "empty-etcd:1")])
+def test_no_acknowledged_data_are_lost(nodes: int, steps: str) -> None:
+    need(os.geteuid() == 0, "namespaces and loop devices need root")
+    command = [sys.executable, "-m", "tests.chaos.lifecycle", f"--nodes={nodes}", *steps.split()]
+    subprocess.run(command, cwd=ROOT, check=True)
+
+
+def test_a_sequence_has_every_kind_of_step_and_can_be_replayed() -> None:
+    steps = generate(1, 100, 3)
+    assert {step.kind for step in steps} == set(kinds(3))
+    assert {step.fault for step in steps} == {"", "kill", "power"}
+    assert [parse(str(step), 3) for step in steps[:40]] == generate(1, 40, 3)

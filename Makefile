@@ -73,8 +73,8 @@ fuzz: .venv/.ready               ## random requests to an apiserver; SEED=n repl
 	FUZZ_SEED=$(SEED) FUZZ_N=$(or $(N),10000) $(PYTEST) -q -s -o faulthandler_timeout=0 \
 		tests/integration/apiserver/test_random_requests.py
 
-hostile: .venv/.ready            ## N (1000) hostile clients of each kind on every listener of a cluster: memory, and how long others wait (root, 20 minutes); ONLY=listener
-	HOSTILE_N=$(or $(N),1000) $(PYTEST) -q -s -o faulthandler_timeout=0 $(if $(ONLY),-k '$(ONLY)') \
+hostile: .venv/.ready            ## N (1000) hostile clients of each kind on every listener of a cluster: memory, and how long others wait (root); MIXED=1 sends all kinds together, ONLY=listener
+	HOSTILE_N=$(or $(N),1000) HOSTILE_MIXED=$(MIXED) $(PYTEST) -q -s -o faulthandler_timeout=0 $(if $(ONLY),-k '$(ONLY)') \
 		tests/e2e/test_listeners.py tests/integration/apiserver/test_hostile_clients.py
 
 odd: .venv/.ready                ## N (2000) valid but odd objects on played nodes, or ON=nodes with containers (root): an application must work beside them; SEED=n replays a run

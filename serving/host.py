@@ -9,6 +9,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -143,6 +144,7 @@ class HttpsServer(HttpServer):
         super().__init__(app, address, port, clock=clock)
         self._streams = streams
         self.state.polling = polling
+        self.state.trusts = self._trusts
         if security:
             self.state.more = ((b"strict-transport-security", security.encode()),)
         self._certificate_file = Path(certificate_file)
@@ -184,6 +186,15 @@ class HttpsServer(HttpServer):
         host = (server_name or "").lower().rstrip(".")
         names = (host, f"*.{host.partition('.')[2]}", "")
         connection.context = next(self._current[name] for name in names if name in self._current)
+
+    def _trusts(self, certificate: bytes, intermediates: Sequence[bytes]) -> bool:
+        from serving.client_certificates import AuthorityPool, CertificateRefused  # only needed when the port is full
+
+        for file in self._client_ca_files:
+            with suppress(CertificateRefused, OSError, ValueError):
+                AuthorityPool(file, self._clock).verify(certificate, intermediates)
+                return True
+        return False
 
     def _changed(self) -> tuple[float, ...]:
         files = (*chain(*self._pairs.values()), *self._client_ca_files)

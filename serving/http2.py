@@ -24,7 +24,6 @@ from component_base.http2.connection import (
 from component_base.http2.headers import CUT, HeaderDecoder, Headers
 from component_base.http2.pings import Keepalive
 from component_base.http2.stream import Http2Stream
-from component_base.listening.guard import guard_of
 from component_base.listening.heads import HEAD_SECONDS, HeadError
 from serving.cycle import App
 from serving.heads import Heads
@@ -98,9 +97,7 @@ class Http2Protocol(Http2Connection):
         self.pings.stop()  # watches end by themselves
         self._about = about(self.transport) | {"http_version": "2"}
         self.state.connections.add(self)
-        guard = guard_of(transport)
-        if guard is not None:
-            guard.track(self.buffered_bytes)
+        self.state.track(self._about, self.buffered_bytes)
 
     def buffered_bytes(self) -> int:
         answered = [stream.cycle for stream in self.streams.values() if stream.is_answered and stream.cycle]

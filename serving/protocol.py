@@ -14,7 +14,7 @@
 import asyncio
 import email.utils
 from collections import deque
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from typing import Any
@@ -81,6 +81,8 @@ class ServiceState(ServerState):
         self.peak = 0
         #: Headers of every answer besides the date.
         self.more: tuple[Header, ...] = ()
+        #: Whether a client CA has issued a certificate (DER) that came with these intermediates.
+        self.trusts: Callable[[bytes, Sequence[bytes]], bool] | None = None
         self._second = -1
         self._standing: tuple[Header, ...] = ()
 
@@ -92,6 +94,15 @@ class ServiceState(ServerState):
             date = email.utils.formatdate(second, usegmt=True).encode()
             self._standing = (b"date", date), *self.more
         return self._standing
+
+    def track(self, scope: Mapping[str, Any], buffered: Callable[[], int]) -> None:
+        """Tells the guard of a new connection about its memory and certificate. `scope` is the result of `about`."""
+        guard, tls = scope["extensions"]["skiff.guard"], scope["extensions"]["skiff.tls"]
+        if guard is None:
+            return
+        guard.track(buffered)
+        if self.trusts is not None and tls["client_certificate"] is not None:
+            guard.has_valid_certificate = partial(self.trusts, tls["client_certificate"], tls["client_chain"])
 
     def sends_away(self, connection: object) -> bool:
         """Counts a request; True if its client has to connect anew afterwards."""
@@ -220,8 +231,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self.flow = PipelineFlow(transport)
         self._about = about(transport)
         self._watch_head()
-        if (guard := guard_of(transport)) is not None:
-            guard.track(self._buffered_bytes)
+        self.state.track(self._about, self._buffered_bytes)
 
     def _buffered_bytes(self) -> int:
         """Estimates the connection's memory, without the running request and the transport's buffer."""

@@ -41,6 +41,9 @@ class Client(Protocol):
     def held_bytes(self) -> int:
         """Estimates the memory that it holds now."""
 
+    def check_certificate(self) -> bool:
+        """Authenticates the connection if it has a valid client certificate and no request yet; returns whether."""
+
     def evict(self, budget: str) -> None:
         """Closes the connection, cancels its requests and calls `Budget.release`."""
 
@@ -103,8 +106,9 @@ class Budget:
         self._held[client] = size
         if len(self._held) > MAX_CONNECTIONS:
             oldest = self.next_to_evict()
-            self.flooding = (self.flooding & {other.address for other in self._held}) | {oldest.address}
-            oldest.evict("connections")
+            if not oldest.check_certificate():
+                self.flooding = (self.flooding & {other.address for other in self._held}) | {oldest.address}
+                oldest.evict("connections")
         if self._total <= MAX_BYTES:
             return
         # Write buffers shrink without notice.

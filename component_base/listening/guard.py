@@ -54,6 +54,8 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         self._protocol: Any = protocol
         self.address, self.accepted_at = address, self._loop.time()
         self.is_authenticated = self.is_evicted = False
+        #: Set by servers that verify client certificates after the handshake; see `check_certificate`.
+        self.has_valid_certificate: Callable[[], bool] | None = None
 
         self._buffer = bytearray()
         self._is_paused_by_protocol = False
@@ -89,6 +91,13 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
         self._set_option(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, 0)
         self.write = self._transport.write  # type: ignore[method-assign]
         self._loop.call_soon(self._step_aside)  # the caller may be in the middle of parsing
+
+    def check_certificate(self) -> bool:
+        """Keeps the connections of a client that opens a large pool before its first request."""
+        is_valid, self.has_valid_certificate = self.has_valid_certificate, None
+        if is_valid is not None and not self._has_run_request and is_valid():
+            self.authenticate()
+        return self.is_authenticated
 
     async def run(self, handle: Callable[[], Awaitable[Result]], size: Callable[[], int]) -> Result:
         """Runs a request's handler, and charges its CPU time and `size()` bytes, also after the client has left.
@@ -176,7 +185,8 @@ class Guard(asyncio.BufferedProtocol, asyncio.Transport):
 
     def _leave_budget(self) -> None:
         self._budget.release(self)
-        self._buffered, self._held = None, 0
+        self._buffered = self.has_valid_certificate = None
+        self._held = 0
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

@@ -102,7 +102,7 @@ class Listener:
         budget = current_budget()
         if budget.is_full and (oldest := budget.next_to_evict()).address not in budget.flooding:
             deadline = oldest.accepted_at + GRACE_SECONDS
-            while budget.is_full and self._loop.time() < deadline:
+            while budget.is_full and not oldest.check_certificate() and self._loop.time() < deadline:
                 await self._pause(0.005)
 
     def _accept(self) -> None:

@@ -1,7 +1,7 @@
 """One suite for all listeners of a running cluster: anonymous clients get little memory, and others are still served.
 
 By default, all attacks on a listener run together with two clients each. `make hostile` runs them one by one with N
-clients each, and prints the figures.
+clients each, and prints the figures. With MIXED=1, N clients of all kinds come together.
 """
 
 import http.client
@@ -36,6 +36,7 @@ from tests.hostile.attacks import Address, Attack, client_tls, http1_request
 from tests.hostile.inventory import ANY_PORT, ENDPOINTS, HEALTH_CHECK_NODE_PORT, Endpoint
 
 CLIENTS = int(os.environ.get("HOSTILE_N") or 0)
+ONE_BY_ONE = bool(CLIENTS) and not os.environ.get("HOSTILE_MIXED")
 MAX_GROWTH_MB = 50
 TIMEOUT = 30.0 * PATIENCE
 NODE_PORTS = range(30000, 32768)
@@ -200,7 +201,7 @@ def test_ambiguous_and_excessive_heads_are_rejected(node: Node, endpoint: Endpoi
 
 def _attack(node: Node, endpoint: Endpoint, chosen: Sequence[Attack]) -> tuple[int, list[float]]:
     """Returns the number of connections or datagrams, and how long each normal request took meanwhile."""
-    address, count = node.addresses[endpoint], CLIENTS or 2
+    address, count = node.addresses[endpoint], max(2, CLIENTS // len(chosen))
 
     def flood() -> int:
         if endpoint.transport == "udp":
@@ -229,8 +230,8 @@ def test_anonymous_clients_get_little_memory_and_others_are_served(node: Node, e
     log = node.cluster.folder / "log" / f"{component}.log"
     logged = log.stat().st_size if log.exists() else 0
     growth = {}
-    for chosen in [[one] for one in all_attacks] if CLIENTS else [all_attacks]:
-        name = chosen[0].name if CLIENTS else "all"
+    for chosen in [[one] for one in all_attacks] if ONE_BY_ONE else [all_attacks]:
+        name = chosen[0].name if ONE_BY_ONE else "all"
         cpu, started = processes.cpu_seconds(node.pids[component]), time.monotonic()
         sent, waits = _attack(node, endpoint, chosen)
         assert sent, "no hostile client got through"

@@ -14,14 +14,18 @@ import pytest
 from component_base.http2 import connection as http2
 from component_base.http2.connection import frame
 from component_base.http2.host import Http2Host
+from component_base.http2.plain import PlainRequest, PlainResponse
 from component_base.pki import CertificateAuthority, Usage
+from component_base.rpc import RpcService
 from serving import protocol
 from serving.host import HttpsServer
+from skiff_pb.etcd import rpc_pb2
 from tests.hostile.attacks import HTTP2_START, client_tls, http1_request, http2_request
 from tests.waiting import SECONDS, until
 
 pytestmark = pytest.mark.timeout(SECONDS)
 TOKEN = b"Authorization: valid\r\n"
+CA = CertificateAuthority.create("test")
 MB = 1_000_000
 Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
@@ -30,7 +34,10 @@ class Rig:
     """A server that responds to `/N` with N bytes, computes for `/busy`, and never responds to `/wait`."""
 
     def __init__(self, files: tuple[Path, Path]) -> None:
-        self.server = HttpsServer(self.app, "127.0.0.1", 0, *files, streams=100)
+        self.server = HttpsServer(
+            self.app, "127.0.0.1", 0, *files, [files[0].with_name("ca")], any_certificate=True, streams=100
+        )
+        self.certificate: tuple[Path, Path] | None = None
         self.stack = ExitStack()
         self.started = self.running = 0
 
@@ -51,6 +58,8 @@ class Rig:
 
     async def send(self, data: bytes, source: str = "127.0.0.1") -> Connection:
         tls = client_tls("h2" if data.startswith(HTTP2_START) else "http/1.1")
+        if self.certificate is not None:
+            tls.load_cert_chain(*self.certificate)
         reader, writer = await asyncio.open_connection("127.0.0.1", self.server.port, ssl=tls, local_addr=(source, 0))
         writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 256 * 1024)
         self.stack.callback(writer.transport.abort)
@@ -69,7 +78,8 @@ class Rig:
 @pytest.fixture
 async def rig(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> AsyncIterator[Rig]:
     files = tmp_path / "crt", tmp_path / "key"
-    CertificateAuthority.create("test").issue("a", usages=Usage.SERVER).write(*files)
+    CA.pair().write(tmp_path / "ca", tmp_path / "ca.key")
+    CA.issue("a", usages=Usage.SERVER).write(*files)
     made = Rig(files)
     await made.server.start()
     with made.stack:
@@ -243,9 +253,44 @@ async def test_a_crowd_of_real_clients_waits_for_room(rig: Rig, monkeypatch: pyt
     assert [await body_size(reader) for reader, _ in crowd] == [1] * 20
 
 
+@pytest.mark.parametrize("is_trusted", [True, False])
+async def test_unused_connections_stay_open_if_their_certificate_is_valid(
+    rig: Rig, is_trusted: bool, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("component_base.listening.budget.MAX_CONNECTIONS", 3)
+    monkeypatch.setattr("component_base.listening.listener.GRACE_SECONDS", 0.0)
+    rig.certificate = tmp_path / "client.crt", tmp_path / "client.key"
+    (CA if is_trusted else CertificateAuthority.create("test")).issue("client").write(*rig.certificate)
+    (reader, writer), *_ = [await rig.send(b"") for _ in range(6)]
+    if is_trusted:
+        writer.write(http1_request("/1"))
+        assert await body_size(reader) == 1
+    else:
+        await until_closed(reader)
+
+
 async def test_expensive_requests_do_not_run_ahead_of_other_clients(rig: Rig) -> None:
     await rig.send(HTTP2_START + b"".join(http2_request(number, "/busy") for number in range(100)))
     await until(lambda: rig.started)
     reader, _ = await rig.send(http1_request("/1"))
     assert await body_size(reader) == 1
     assert rig.started < 90
+
+
+@pytest.mark.parametrize("credentials", [b"", TOKEN], ids=["anonymous", "authenticated"])
+async def test_a_grpc_port_sends_huge_responses_only_after_authentication(credentials: bytes) -> None:
+    async def huge(request: PlainRequest) -> PlainResponse:
+        return PlainResponse(200, "text/plain", bytes(20 * MB))
+
+    host = Http2Host([RpcService(rpc_pb2.DESCRIPTOR.services_by_name["KV"], object())], plain=huge)
+    host.authenticates = lambda headers: headers.get("authorization") == "valid"
+    port = host.add_listener("127.0.0.1:0")
+    await host.start()
+    reader, writer = await asyncio.open_connection("127.0.0.1", port)
+    writer.write(http1_request("/", credentials + b"Connection: close\r\n", "POST"))
+    received = b""
+    with suppress(ConnectionError):
+        received = await reader.read()
+    writer.close()
+    await host.stop(0)
+    assert (len(received) > 20 * MB) == bool(credentials)

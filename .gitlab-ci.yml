@@ -11,6 +11,9 @@ test:
     matrix:
       - SUITE: [check, test-unit sim, compiled test-integration test-wheel, test-browser, test-e2e]
   script: [apt-get install -y -q kubernetes-client, make setup $SUITE]
+audit: # needs a pipeline schedule in the project's settings
+  rules: [{if: $CI_PIPELINE_SOURCE == "schedule"}]
+  script: [apt-get install -y -q npm, make audit]
 release:
   rules: [{if: $CI_COMMIT_TAG =~ /^v/}]
   variables: {REPOSITORY: $CI_PROJECT_PATH, ADDRESS: $CI_PROJECT_URL, IMAGE: $CI_REGISTRY_IMAGE}

@@ -168,6 +168,12 @@ test-envtest: .venv/.ready       ## Go projects' tests in the folder SOURCES on 
 test-wheel: .venv/.ready         ## an operator's test in a new environment with nothing but the wheel, as an ordinary user (a minute)
 	@bash deploy/setup/test-wheel.sh
 
+.PHONY: test-hardened audit
+test-hardened: .venv/.ready       ## the sample application, healing and joining nodes with --profile=hardened (root, five minutes)
+	SKIFF_TEST_HARDENED=1 SKIFF_E2E_FLAGS="--profile=hardened $$SKIFF_E2E_FLAGS" $(PYTEST) -v -o faulthandler_timeout=0 \
+		tests/e2e/test_hello.py::test_an_application_is_reached_by_name_address_node_port_and_gateway \
+		tests/e2e/test_healing.py tests/e2e/test_profile.py
+
 test-wheel-cluster: .venv/.ready  ## `skiff up` in a new environment with nothing but the wheel, with pods (root, two minutes)
 	@bash deploy/setup/test-wheel.sh cluster
 
@@ -291,6 +297,17 @@ publish-image:        ## push the images in dist/ to IMAGE, as VERSION and lates
 	buildah manifest create skiff.local/release:$(VERSION) $(foreach one,$(PLATFORMS),oci-archive:dist/skiff-node-$(VERSION)-$(one).tar)
 	for tag in $(VERSION) latest; do \
 	  buildah manifest push --all $(PUSH) skiff.local/release:$(VERSION) docker://$(IMAGE):$$tag || exit; done
+
+build/audit-tools/.ready: requirements/audit.txt
+	python3 -m venv build/audit-tools
+	build/audit-tools/bin/pip install -q --disable-pip-version-check --no-deps --require-hashes -r requirements/audit.txt
+	@touch $@
+
+audit: build/audit-tools/.ready   ## check the pinned Python and JavaScript dependencies against published advisories (network, npm)
+	@failed=0; for file in requirements/*.txt; do \
+	  echo "$$file"; build/audit-tools/bin/pip-audit --strict --disable-pip --require-hashes -r "$$file" || failed=1; \
+	done; \
+	npm audit --package-lock-only --prefix deploy/dashboard || failed=1; exit $$failed
 
 check-workflows: build/release-tools/.ready   ## the files for GitHub and GitLab, by their published schemas and, if it is there, actionlint
 	build/release-tools/bin/check-jsonschema --builtin-schema vendor.github-workflows .github/workflows/*.yml

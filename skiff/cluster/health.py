@@ -10,6 +10,7 @@ from pathlib import Path
 from component_base.clock import Clock
 from component_base.hosts import has_address
 from component_base.pki import LEAF_DAYS
+from skiff.cluster.config.plan import UNPRIVILEGED
 from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import fallback_address, preflight, storage
 from skiff.cluster.host.preflight import Finding
@@ -93,6 +94,9 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
         if process.last_exit:
             said += f"; before, it {process.last_exit}" if is_well else f": {process.last_exit}"
         yield Finding(process.name, is_well, said, f"see `skiff logs {process.name}`")
+        if process.name in UNPRIVILEGED and process.pid and not process.uid:
+            advice = "run `skiff down`, then `skiff up` without SKIFF_SANDBOX=no"
+            yield Finding(f"user of {process.name}", False, "root, without a sandbox", advice, fatal=False)
 
 
 def _renewal(name: str) -> str:

@@ -22,6 +22,7 @@ from skiff.commands.up import EXTRA_CONFIG, NODE_IP, PODS, REGISTRY_MIRROR, chec
 @click.option("--server", default="", help="URL of the cluster's apiserver, https://HOST:PORT.")
 @click.option("--token", default="", help="A token made there by `skiff token create`.")
 @click.option("--ca-hash", default="", help="sha256:… of the cluster's authority, from the same place.")
+@click.option("--ca-data", default="", help="The CA certificate in base64, if the cluster rejects anonymous requests.")
 @click.option("--control-plane", "as_master", is_flag=True, help="Make this host a further master.")
 @click.option("--certificate-key", default="", help="Opens the shared keys; `skiff token create --control-plane`.")
 @click.option("--node-name", help="Name of this node; the host's name by default.")
@@ -35,6 +36,7 @@ def join(
     server: str,
     token: str,
     ca_hash: str,
+    ca_data: str,
     as_master: bool,
     certificate_key: str,
     node_name: str | None,
@@ -65,7 +67,7 @@ def join(
             given["extra_config"] = extra_flags(extra)
             like = ClusterSettings(node_name="", role="control-plane" if as_master else "worker", **given)
             check_extra_flags(like.extra_config, plan.processes(like, layout))
-        options = JoinOptions(server, token, ca_hash, node_name, node_ip, certificate_key, pods is not False)
+        options = JoinOptions(server, token, ca_hash, node_name, node_ip, certificate_key, pods is not False, ca_data)
         preflight.need_root("joining a cluster needs root, for containers and network")
         with workflow.lock(layout, progress.say):
             wanted = join_node(layout, options, clock, progress.say)

@@ -1,6 +1,7 @@
 """`skiff token`: creates what another node needs to join this cluster."""
 
 import asyncio
+import base64
 from collections.abc import Awaitable, Callable
 from functools import partial
 from pathlib import Path
@@ -20,10 +21,11 @@ from kinds.parts import ages
 from kubeclient.agreements.bootstrap_tokens import PREFIX, SECRET_TYPE, BootstrapToken, node_group
 from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 from kubeclient.rest import RestClient
+from skiff.cluster import workflow
 from skiff.cluster.addons import manifests
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.membership import etcd_members
+from skiff.cluster.membership import etcd_exposure, etcd_members, token_discovery
 from skiff.cluster.phases.rotation import unfinished
 from skiff.cluster.pki import bootstrap_tokens, shared_keys
 from skiff.cluster.pki.bootstrap_tokens import SECRETS
@@ -65,6 +67,10 @@ def token_create(
     rotation = ask(layout, lambda client: unfinished(client, layout))
     if rotation is not None and (for_master or rotation.kind == "ca"):
         stop(f"a node cannot join during a key rotation; `skiff certs rotate-{rotation.kind}` completes it")
+    if for_master:
+        say = partial(click.echo, err=True)  # scripts capture the join command
+        with workflow.lock(layout, say):
+            asyncio.run(etcd_exposure.expose(layout, SystemClock(), say))
     drawn = bootstrap_tokens.draw(system_rng())
     identifier, _, secret = drawn.partition(".")
     expires = SystemClock().now() + seconds if seconds else None
@@ -84,8 +90,11 @@ def token_create(
             ask(layout, partial(RestClient.create, path=collection, body=body))
         master = f" --control-plane --certificate-key {key}"
     named = f" --node-name {node_name}" if node_name else ""
-    ca_hash = spki_hash((layout.pki / "ca.crt").read_bytes())
-    click.echo(f"skiff join --server {wanted.server} --token {drawn} --ca-hash {ca_hash}{named}{master}")
+    ca = (layout.pki / "ca.crt").read_bytes()
+    trust = f"--ca-hash {spki_hash(ca)}"
+    if not asyncio.run(token_discovery.allows_anonymous_discovery(wanted.server, ca)):
+        trust += f" --ca-data {base64.b64encode(ca).decode()}"
+    click.echo(f"skiff join --server {wanted.server} --token {drawn} {trust}{named}{master}")
 
 
 @token.command("list")

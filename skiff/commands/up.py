@@ -118,6 +118,12 @@ PODS = click.option(
     help="Who can read those of scheduler, controller manager and proxy: this host, or also pods with the right to, "
     "such as kube-prometheus. Give it on each host; those that join later take it over.",
 )
+@click.option(
+    "--profile",
+    type=click.Choice(["default", "hardened"]),
+    help="Security profile. `hardened`: no anonymous access, an audit log, Pod Security, default seccomp and no "
+    "long-lived token. Pass it on each existing node; nodes that join later inherit it.",
+)
 @EXTRA_CONFIG
 @click.option(
     "--accept-storage-changes",
@@ -217,16 +223,18 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
     existing = settings.load(layout.settings)
     preflight.need_tools(bool(given.get("pods", existing is None or existing.pods)))
     ports = existing.ports if existing else settings.Ports()
+    if given.get("profile") == "hardened":
+        given.setdefault("classic_tokens", False)
     addresses, changed = str(given.pop("node_ip", "")), {*given}
     if apiserver_port is not None:
         ports = msgspec.structs.replace(ports, apiserver=apiserver_port)
         changed.add("ports")
     # A master without pods is there for other hosts to join; the recipe is for those who try things on one host.
     alone = {"classic_tokens": bool(given.get("pods", True))}
-    fields = {"node_name": os.uname().nodename.lower(), "ports": ports, **alone, **given}
+    fields = {"node_name": os.uname().nodename.lower(), "ports": ports, "etcd_exposed": False, **alone, **given}
     wanted = ClusterSettings(**fields)  # type: ignore[arg-type]
     merged = preflight.located(settings.merge(existing, wanted, frozenset(changed)), addresses)
-    if "extra_config" in given or launch.stale(layout):
+    if "extra_config" in given or "profile" in given or launch.stale(layout):
         check_extra_flags(merged.extra_config, plan.processes(merged, layout), launch.supervisor_pid(layout) != 0)
     if existing is None and merged.volumes_dir:
         volume_data.check_dedicated(Path(merged.volumes_dir))

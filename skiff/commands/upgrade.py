@@ -11,7 +11,7 @@ from skiff.cluster import workflow
 from skiff.cluster.config import plan, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import preflight, storage, systemd
-from skiff.cluster.membership import identity, versions
+from skiff.cluster.membership import etcd_exposure, identity, versions
 from skiff.cluster.phases import post_start, startup
 from skiff.cluster.phases.upgrade import RefusedError, Upgrade
 from skiff.cluster.supervisor import launch
@@ -69,3 +69,4 @@ async def change(wanted: ClusterSettings, layout: Layout, clock: Clock, progress
     if wanted.role == "control-plane":
         await post_start.note_version(wanted, layout)
     await identity.record(wanted, layout)
+    await etcd_exposure.migrate(layout, clock, progress.say)

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 import pytest
 
 from skiff.cluster.config.settings import Ports
-from tests.e2e.cluster import NODE_IP, Cluster, Kubectl
+from tests.e2e.cluster import NODE_IP, Cluster, Kubectl, eventually
 
 RECIPE = """
 set -o pipefail
@@ -103,7 +104,7 @@ def test_neighbours_reach_what_asks_who_they_are_and_no_more(cluster: Cluster) -
     open_ports = {int(place.rpartition(":")[2]) for place in heard if not place.startswith(("127.", "[::1]"))}
     ports = Ports()
     only_health, only_pods_and_nodes = {ports.proxy_health}, {ports.dns, ports.dns_metrics}
-    with_credentials = {ports.apiserver, ports.kubelet, ports.etcd_client, ports.etcd_peer}
+    with_credentials = {ports.apiserver, ports.kubelet}
     metrics = {ports.proxy_metrics, ports.controller_manager, ports.scheduler}
     assert open_ports == with_credentials | only_health | only_pods_and_nodes | metrics
     for port in metrics:
@@ -114,3 +115,18 @@ def test_neighbours_reach_what_asks_who_they_are_and_no_more(cluster: Cluster) -
 @pytest.mark.parametrize("directory", ["containerd", "cri-shim/containers", "cri-shim/records"])
 def test_the_data_of_containers_is_closed_to_local_users(cluster: Cluster, directory: str) -> None:
     assert (cluster.folder / directory).stat().st_mode & 0o077 == 0
+
+
+def test_the_control_plane_and_dns_run_as_distinct_users_without_each_others_keys(cluster: Cluster) -> None:
+    names = {"etcd", "apiserver", "controller_manager", "scheduler", "cluster_dns"}
+    eventually(lambda: names <= cluster.pids().keys(), "all are ready")
+    processes = {name: Path(f"/proc/{cluster.pids()[name]}") for name in names}
+    assert len({process.stat().st_uid for process in processes.values()} - {0}) == len(names)
+    for file, expected in (
+        ("pki/ca.key", {"controller_manager"}),
+        ("pki/encryption.yaml", {"apiserver"}),
+        ("etcd/member", {"etcd"}),
+        ("pki/etcd/ca.key", set()),
+        ("kubeconfig/admin.conf", set()),
+    ):
+        assert {name for name in names if Path(f"{processes[name]}/root{cluster.folder}/{file}").exists()} == expected

@@ -91,7 +91,8 @@ def test_a_running_cluster_takes_up_an_audit_policy(cluster: Cluster, newest: Ku
     """Restarts only the service whose flags have changed."""
     policy, log = tmp_path / "policy.yaml", tmp_path / "audit.log"
     policy.write_text("{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata}]}")
-    flags = (f"apiserver.audit-policy-file={policy}", f"apiserver.audit-log-path={log}")
+    flags: tuple[str, ...] = (f"apiserver.audit-policy-file={policy}", f"apiserver.audit-log-path={log}")
+    flags += ("apiserver.anonymous-auth=false",)  # the readiness probe then needs credentials
     before = eventually(lambda: len(cluster.pids()) == len(SERVICES) and cluster.pids(), "all services are ready")
     wrong = cluster.skiff("up", f"--extra-config=apiserver.authentication-config={policy}", check=False)
     assert "it must be apiserver.config.k8s.io/v1, Kind=AuthenticationConfiguration" in wrong.stderr

@@ -123,20 +123,20 @@ async def test_references_of_configuration_files_and_kms_sockets_are_available(l
 
 async def test_restored_data_is_handed_over_and_planted_links_are_not_followed(layout: Layout) -> None:
     member, disk = layout.etcd / "member", layout.state / "disk"
-    for file in (layout.pki / "ca.key", member / "snap/1.snap", disk / "1.wal", layout.etcd / "photo"):
+    for file in (layout.pki / "ca.key", member / "snap/1.snap", disk / "1.wal", disk / "photo"):
         write_private(file, b"x")
     (member / "wal").symlink_to(disk)
     async with running(layout, "etcd", f"--data-dir={layout.etcd}") as pid:
-        ownership.reject_planted_links(layout.etcd)
+        ownership.reject_planted_links(member)
         assert within(pid, "ln", "-s", layout.pki, layout.pki / "ca.key", member) == ""
         write_private(member / "snap/1.snap", b"restored ")
         os.kill(pid, signal.SIGKILL)
         pid = await started(layout, "etcd", but=pid)
         assert within(pid, "cat", member / "snap/1.snap", member / "wal/1.wal") == "restored x"
         assert "No such file" in within(pid, "cat", member / "pki/ca.key")
-    assert {path.stat().st_uid for path in (layout.pki, layout.pki / "ca.key", layout.etcd / "photo")} == {0}
+    assert {path.stat().st_uid for path in (layout.pki, layout.pki / "ca.key", layout.etcd, disk / "photo")} == {0}
     with pytest.raises(OSError, match="symbolic link"):
-        ownership.reject_planted_links(layout.etcd)
+        ownership.reject_planted_links(member)
 
 
 async def test_the_audit_log_rotates_in_a_directory_that_stays_private(layout: Layout) -> None:

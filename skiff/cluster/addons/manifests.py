@@ -81,6 +81,8 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
     }
     if settings.history:  # a master without this setting keeps what another one has published
         data["history"] = f"{settings.history:g}"
+    if settings.profile:
+        data["profile"] = settings.profile
     return config_map(CLUSTER_SETTINGS, data)
 
 

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from component_base.hosts import authority
 from kubeclient.kubeconfig import APISERVERS
+from skiff.cluster.config import profiles
 from skiff.cluster.config.settings import ENCRYPTION, OUTSIDE_STORE, ClusterSettings, Layout
 
 #: The authority for each signer. Serving certificates never get the one that all clients trust.
@@ -74,6 +75,7 @@ def processes(settings: ClusterSettings, layout: Layout) -> list[Process]:
         # At the end, since the last value of a flag counts. Those of other lists are added to ours.
         given = {flag: value for (service_name, _, flag), value in extra if service_name == process.name}
         argv = [one for one in process.argv if one[2:].partition("=")[0] not in REPLACED & given.keys()]
+        argv += profiles.flags(process.name, settings, layout)
         argv += [f"--{flag}={value}" for flag, value in given.items()]
         unprivileged = process.name in UNPRIVILEGED
         score = CRITICAL_OOM_SCORE_ADJ if unprivileged else DAEMON_OOM_SCORE_ADJ
@@ -97,13 +99,14 @@ def etcd(settings: ClusterSettings, layout: Layout) -> Process:
     pki, ports = layout.pki / "etcd", settings.ports
     client, peer = settings.url(ports.etcd_client), settings.url(ports.etcd_peer)
     local = f"unix://{layout.store_socket},https://127.0.0.1:{ports.etcd_client}"
+    on_lan = settings.etcd_on_lan and settings.node_ip != "127.0.0.1"
     founders = {**settings.store_peers, settings.node_name: peer}
     flags = [
         f"--name={settings.node_name}",
         f"--data-dir={layout.etcd}",
-        f"--listen-client-urls={local}" + ("" if settings.node_ip == "127.0.0.1" else f",{client}"),
+        f"--listen-client-urls={local}" + (f",{client}" if on_lan else ""),
         f"--advertise-client-urls={client}",
-        f"--listen-peer-urls={peer}",
+        "--listen-peer-urls=" + (peer if on_lan else f"https://127.0.0.1:{ports.etcd_peer}"),
         f"--initial-advertise-peer-urls={peer}",
         f"--peer-hosts-file={layout.kubeconfigs / APISERVERS}",
         f"--initial-cluster={','.join(f'{name}={url}' for name, url in founders.items())}",

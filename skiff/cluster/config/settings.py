@@ -170,6 +170,10 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     etcd_certificates: bool = False  # whether that store has certificates of its own; see `pki/external_etcd.py`
     store_peers: Mapping[str, str] = {}  # the store's members when this host's member joined them: name -> peer URL
     store_members: tuple[str, ...] = ()  # client URLs of those members
+    #: Whether a second control-plane node was invited. None in settings of earlier versions, until it is found out.
+    etcd_exposed: bool | None = None
+    #: None if --profile was never given, which acts as "default".
+    profile: Literal["default", "hardened"] | None = None
     container_runtime: Literal["shim", "containerd", "docker"] = "shim"
     docker_socket: str = "/run/docker.sock"
     pods: bool = True  # whether this host is a node; a master may be none, then it needs no containers
@@ -194,6 +198,11 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     def kubernetes_ip(self) -> str:
         """The first address of the Service range, which Service default/kubernetes has."""
         return str(ranges(self.service_cidr)[0][1])
+
+    @property
+    def etcd_on_lan(self) -> bool:
+        """Whether the datastore listens on the node's address, in addition to localhost."""
+        return self.etcd_exposed is not False or bool(self.store_peers)
 
     @property
     def node_ips(self) -> tuple[str, ...]:

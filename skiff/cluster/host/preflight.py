@@ -16,7 +16,7 @@ from component_base.hosts import has_address, outward_address
 from kubelet.entry import BRIDGE
 from skiff.cluster.config.plan import CNI_FOLDERS
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
-from skiff.cluster.host import fallback_address
+from skiff.cluster.host import fallback_address, runc_advisories
 
 #: tool -> the Debian package that contains it
 TOOLS = {
@@ -177,6 +177,8 @@ def _inspect_options(pods: bool) -> Iterator[Finding]:
     """What only some pods or clusters need."""
     from cri_shim.entry import apparmor_profile, has_user_namespaces, runc_features  # late: slow, and rarely needed
 
+    if pods and (runc := shutil.which("runc")):
+        yield Finding("runc version", *runc_advisories.inspect(runc), runc_advisories.ADVICE, fatal=False)
     if pods:
         there = has_user_namespaces(runc_features())
         said = "pods can have them" if there else "pods with `hostUsers: false` do not start"

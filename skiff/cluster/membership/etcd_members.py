@@ -15,7 +15,7 @@ from component_base.rpc import ClientTls, Code, RpcError
 from kubeclient.etcd3 import EtcdClient
 from kubeclient.kubeconfig import APISERVERS
 from kubeclient.servers import listed
-from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError, load
 
 PAUSE_SECONDS = 0.2
 CALL_SECONDS = 5.0
@@ -43,6 +43,10 @@ def known_urls(settings: ClusterSettings, layout: Layout) -> tuple[str, ...]:
 
 def client(layout: Layout, endpoints: tuple[str, ...]) -> EtcdClient:
     """A client with the certificate of this host's apiserver."""
+    node = load(layout.settings)
+    if node is not None and not node.etcd_on_lan:  # it advertises the node's address, but does not listen there yet
+        local = f"https://127.0.0.1:{node.ports.etcd_client}"
+        endpoints = tuple(local if url == client_url(node) else url for url in endpoints)
     pki = layout.pki
     pair = pki / "apiserver-etcd-client.crt", pki / "apiserver-etcd-client.key"
     return EtcdClient(endpoints, ClientTls(pki / "etcd" / "ca.crt", *pair), timeout=CALL_SECONDS)

@@ -49,6 +49,8 @@ class Invitation:
     server: str
     token: str = field(repr=False)
     ca_hash: str
+    #: The CA certificate (PEM) from --ca-data, for a cluster that allows no anonymous discovery.
+    ca: bytes = b""
 
 
 def server_url(server: str) -> str:
@@ -63,18 +65,29 @@ def server_url(server: str) -> str:
     return f"https://{authority(url.hostname, port)}"
 
 
-def invitation(server: str, token: str, ca_hash: str) -> Invitation:
+def invitation(server: str, token: str, ca_hash: str, ca_data: str = "") -> Invitation:
     """Raises SettingsError that names the wrong flag."""
     found = server_url(server)
     if not TOKEN.fullmatch(token):
         raise SettingsError("--token: not of the form abcdef.0123456789abcdef; `skiff token create` makes one")
     if not _HASH.fullmatch(ca_hash):
         raise SettingsError("--ca-hash: not of the form sha256:<64 hex digits>; `skiff token create` prints it")
-    return Invitation(found, token, ca_hash)
+    try:
+        bundle = base64.b64decode(ca_data, validate=True)
+        # Only the first certificate, since the hash covers no other.
+        ca = x509.load_pem_x509_certificate(bundle).public_bytes(Encoding.PEM) if bundle else b""
+        is_valid = not ca or spki_hash(ca) == ca_hash
+    except ValueError:
+        is_valid = False
+    if not is_valid:
+        raise SettingsError("--ca-data: incomplete, or not the CA of --ca-hash; copy the whole join command again")
+    return Invitation(found, token, ca_hash, ca)
 
 
 async def discover(invited: Invitation, clock: Clock, client: RestClient | None = None) -> bytes:
     """The PEM of the cluster's authority. Raises SettingsError. `client` must have no credentials."""
+    if invited.ca:
+        return invited.ca
     client = client or RestClient(KubeConfig(invited.server, insecure=True), "skiff", clock)
     end = clock.monotonic() + SIGNATURE_SECONDS
     try:
@@ -90,6 +103,11 @@ async def discover(invited: Invitation, clock: Clock, client: RestClient | None 
                 )
             await clock.sleep(PAUSE_SECONDS)
     except StatusError as error:
+        if error.code == 401:
+            raise SettingsError(
+                f"--ca-data is required, since {invited.server} rejects anonymous requests; `skiff token create` there "
+                "prints the whole command"
+            ) from error
         raise SettingsError(
             f"{invited.server} does not show its authority ({error.message}); `skiff up` there publishes it"
         ) from error
@@ -99,6 +117,16 @@ async def discover(invited: Invitation, clock: Clock, client: RestClient | None 
         ) from error
     finally:
         await client.close()
+
+
+async def allows_anonymous_discovery(server: str, ca: bytes) -> bool:
+    """Returns whether a client without credentials can read cluster-info."""
+    try:
+        async with RestClient(KubeConfig(server, ca), "skiff") as client:
+            await client.get(f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}")
+    except (StatusError, httpx.TransportError):
+        return False
+    return True
 
 
 def authority_of(config_map: dict[str, Any], invited: Invitation) -> bytes:
@@ -145,6 +173,7 @@ async def learn(client: RestClient, invited: Invitation, node_name: str, rejoini
 
 
 def worker_settings(data: dict[str, str], server: str, node_name: str) -> ClusterSettings:
+    is_hardened = data.get("profile") == "hardened"
     try:
         return validate(
             ClusterSettings(
@@ -158,7 +187,8 @@ def worker_settings(data: dict[str, str], server: str, node_name: str) -> Cluste
                 load_balancer_pool=tuple(filter(None, data.get("loadBalancerPool", "").split(","))),
                 history=float(data.get("history", 0)),
                 metrics="pods" if data.get("metrics") == "pods" else "host",
-                classic_tokens=data.get("classicTokens", "true") == "true",
+                classic_tokens=data.get("classicTokens", "true") == "true" and not is_hardened,
+                profile="hardened" if is_hardened else None,
             )
         )
     except (KeyError, ValueError) as error:

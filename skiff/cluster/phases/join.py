@@ -38,10 +38,11 @@ class JoinOptions:
     node_ip: str | None
     certificate_key: str = field(repr=False)
     pods: bool
+    ca_data: str = ""
 
     @property
     def target(self) -> Invitation:
-        return invitation(self.server, self.token, self.ca_hash)
+        return invitation(self.server, self.token, self.ca_hash, self.ca_data)
 
 
 @dataclass

@@ -9,11 +9,11 @@ from component_base.hosts import has_address
 from component_base.pki import write_private
 from component_base.processes import end_foreign
 from skiff.cluster import workflow
-from skiff.cluster.config import node_state, settings
+from skiff.cluster.config import node_state, profiles, settings
 from skiff.cluster.config.plan import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import directories, fallback_address, network, record, storage, systemd
-from skiff.cluster.membership import etcd_members, identity
+from skiff.cluster.membership import etcd_exposure, etcd_members, identity
 from skiff.cluster.phases import adoption, post_start
 from skiff.cluster.pki import certificates
 from skiff.cluster.pki.worker_certificates import BOOTSTRAP, serves_verified
@@ -237,6 +237,7 @@ async def follow_start(layout: Layout, clock: Clock, say: Say, ready: post_start
 #: These change nothing.
 PREFLIGHT: list[Phase[Start]] = [
     Phase("check-storage", _check_storage),
+    Phase("check-profile", lambda run: profiles.check(run.node)),
     Phase("check-ports", lambda run: check_ports(run.node, run.layout)),
 ]
 
@@ -252,4 +253,5 @@ UP: list[Phase[Start]] = [
     Phase("supervisor", ensure_supervisor),
     Phase("components", _await_components),
     Phase("identity", lambda run: identity.record(run.node, run.layout)),
+    Phase("etcd-exposure", lambda run: etcd_exposure.migrate(run.layout, run.clock, run.say)),
 ]

@@ -72,10 +72,21 @@ def absolute(path: str, base: Path = Path("/")) -> Path:
     return Path("/", os.path.normpath(base / path).lstrip("/"))
 
 
+def lock_files(argv: Sequence[str]) -> list[Path]:
+    """Returns the file with which the datastore locks its --data-dir."""
+    directory = dict(flags_of(argv)).get("data-dir")
+    return [absolute(directory) / "lock"] if directory else []
+
+
 def writable_directories(argv: Sequence[str]) -> list[Path]:
-    """Returns the datastore's directories, without one that lies in the other, where it could be a planted link."""
+    """Returns the datastore's directories, without one that lies in the other, where it could be a planted link.
+
+    --data-dir itself stays as it is: it may be a disk with other data, and root works in it during a restore.
+    """
     flags = dict(flags_of(argv))
-    named = {absolute(flags[name]) for name in ("data-dir", "wal-dir") if flags.get(name)}
+    named = {
+        absolute(flags[name]) / part for name, part in (("data-dir", "member"), ("wal-dir", "")) if flags.get(name)
+    }
     return sorted(path for path in named if named.isdisjoint(path.parents))
 
 

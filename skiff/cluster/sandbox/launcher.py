@@ -24,6 +24,7 @@ class Spec(TypedDict):
     mirrored: list[str]
     readable: list[str]
     writable: list[str]
+    lock_files: list[str]
     #: Unix sockets to bind for the component, which cannot write to their directories.
     listeners: list[str]
     binds_privileged_port: bool
@@ -31,9 +32,11 @@ class Spec(TypedDict):
 
 def enter(spec: Spec, package: str) -> None:
     """Confines this process. Raises OSError."""
-    os.umask(0o022)
     uid = spec["uid"]
+    os.umask(0o077)
     writable = [path for top in spec["writable"] for path in ownership.hand_over(Path(top), uid)]
+    writable += [ownership.create_file(Path(path), uid) for path in spec["lock_files"]]
+    os.umask(0o022)
     readable = [path for path in map(Path, spec["readable"]) if path.is_dir()]
     mirrored = list(map(Path, spec["mirrored"]))
     unix_listeners.bind_for_exec(spec["listeners"])

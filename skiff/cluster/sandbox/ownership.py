@@ -8,8 +8,8 @@ from pathlib import Path
 
 from component_base.durability import make_directories
 
-#: The datastore's entries at the top of its directories. A disk of its own has others too, such as lost+found.
-_DATASTORE_ENTRY = re.compile(r"member|lock|wal|snap|watermark|.*\.(wal|snap|tmp|db)")
+#: The datastore's files in a directory outside `member`, which may have other entries too.
+_DATASTORE_ENTRY = re.compile(r".*\.(wal|snap|tmp|db)(\.\w+)?")
 
 
 def hand_over(directory: Path, uid: int) -> list[Path]:
@@ -37,6 +37,16 @@ def hand_over(directory: Path, uid: int) -> list[Path]:
     return directories
 
 
+def create_file(path: Path, uid: int) -> Path:
+    """Creates a file if it is missing, and makes `uid` its owner. Raises OSError, also for a link."""
+    descriptor = os.open(path, os.O_RDONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600)
+    try:
+        os.fchown(descriptor, uid, uid)
+    finally:
+        os.close(descriptor)
+    return path
+
+
 def reject_planted_links(directory: Path) -> None:
     """Raises OSError if a datastore that runs as root would follow a link that another user has created."""
     for parent, name in _entries(directory) if directory.is_dir() else ():
@@ -49,7 +59,7 @@ def _entries(directory: Path) -> Iterator[tuple[int, str]]:
     """Yields (descriptor of the parent, name) of the datastore's files, without following links."""
     top = str(directory.resolve())
     for path, directories, files, parent in os.fwalk(top):
-        if path == top:
+        if path == top and directory.name != "member":
             directories[:] = filter(_DATASTORE_ENTRY.fullmatch, directories)
             files[:] = filter(_DATASTORE_ENTRY.fullmatch, files)
         for name in (*directories, *files):

@@ -1,0 +1,50 @@
+"""The flags that `skiff up --profile=hardened` adds to the components. docs/hardening.md explains them."""
+
+from pathlib import Path
+
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+
+ADMISSION = Path(__file__).with_name("hardened-admission.yaml")
+AUDIT_POLICY = Path(__file__).with_name("hardened-audit-policy.yaml")
+
+
+def flags(component: str, settings: ClusterSettings, layout: Layout) -> list[str]:
+    """Returns the profile's flags for a component. Those of --extra-config come later and take precedence."""
+    if settings.profile != "hardened":
+        return []
+    apiserver = [
+        "--anonymous-auth=false",
+        f"--admission-control-config-file={ADMISSION}",
+        "--enable-admission-plugins=NodeRestriction,DenyServiceExternalIPs",
+        f"--audit-policy-file={AUDIT_POLICY}",
+        f"--audit-log-path={layout.log_of('audit')}",
+        "--audit-log-maxage=30",
+        "--audit-log-maxbackup=10",
+        "--audit-log-maxsize=100",
+        "--audit-log-compress=true",
+        "--service-account-extend-token-expiration=false",
+    ]
+    return {"apiserver": apiserver, "kubelet": ["--seccomp-default=true"]}.get(component, [])
+
+
+def check(settings: ClusterSettings) -> None:
+    """Raises SettingsError if another setting would silently undo a part of the profile."""
+    if settings.profile != "hardened" or settings.role == "worker":
+        return
+    if settings.classic_tokens:
+        raise SettingsError("--classic-tokens: the hardened profile has no long-lived token; omit this flag")
+    file = settings.extra_config.get("apiserver.admission-control-config-file")
+    if file and "PodSecurity" not in _plugin_names(Path(file)):
+        raise SettingsError(
+            f"--extra-config: {file} replaces the hardened profile's admission configuration, but does not configure "
+            f"PodSecurity; copy that entry from {ADMISSION}"
+        )
+
+
+def _plugin_names(file: Path) -> list[str]:
+    import yaml  # late: most commands only need the flags
+
+    try:
+        return [plugin["name"] for plugin in yaml.safe_load(file.read_bytes()).get("plugins") or ()]
+    except (OSError, yaml.YAMLError, AttributeError, LookupError, TypeError) as error:
+        raise SettingsError(f"--extra-config: cannot read {file} as an AdmissionConfiguration: {error}") from None

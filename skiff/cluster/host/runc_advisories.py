@@ -1,0 +1,54 @@
+"""Recognizes versions of runc with known container escapes. Source: runc's CHANGELOG.md, up to 1.5.0."""
+
+import gzip
+import math
+import re
+import subprocess
+from contextlib import suppress
+from pathlib import Path
+
+#: The first fixed release of each branch, oldest first. Older branches have no fix; newer ones are not affected.
+FIXED_IN = {
+    "CVE-2024-21626": ("1.1.12",),
+    "CVE-2025-31133": ("1.2.8", "1.3.3", "1.4.0-rc.3"),
+    "CVE-2025-52565": ("1.2.8", "1.3.3", "1.4.0-rc.3"),
+    "CVE-2025-52881": ("1.2.8", "1.3.3", "1.4.0-rc.3"),
+}
+ADVICE = "upgrade runc to 1.2.8, 1.3.3, 1.4.0 or a later release of these branches; until then, run only trusted images"
+#: Debian and Ubuntu backport fixes without changing the upstream version, and name them here.
+PACKAGE_CHANGELOG = Path("/usr/share/doc/runc/changelog.Debian.gz")
+_VERSION = re.compile(r"(\d+)\.(\d+)\.(\d+)(?:[-~]rc\.?(\d+))?")
+
+
+def known_escapes(version: str, changelog: str = "") -> list[str]:
+    """Returns the escapes in a version, except those that its package's changelog names. Raises ValueError."""
+    installed, found = _parse(version), []
+    for identifier, releases in FIXED_IN.items():
+        fix = next((fix for fix in map(_parse, releases) if fix[:2] >= installed[:2]), None)
+        if fix is not None and installed < fix and identifier not in changelog:
+            found.append(identifier)
+    return found
+
+
+def _parse(version: str) -> tuple[float, ...]:
+    found = _VERSION.match(version)
+    if found is None:
+        raise ValueError(f"unknown version {version!r}")
+    return tuple(math.inf if part is None else int(part) for part in found.groups())
+
+
+def inspect(executable: str) -> tuple[bool, str]:
+    """Returns whether this runc is free of known escapes, and a description for `skiff doctor`."""
+    changelog = ""
+    if str(Path(executable).resolve().parent) in ("/usr/bin", "/usr/sbin"):  # otherwise it is not the package's
+        with suppress(OSError, EOFError):
+            changelog = gzip.decompress(PACKAGE_CHANGELOG.read_bytes()).decode(errors="replace")
+    try:
+        output = subprocess.run([executable, "--version"], capture_output=True, text=True, timeout=30, check=True)
+        version = output.stdout.partition("\n")[0].removeprefix("runc version ")
+        escapes = known_escapes(version, changelog)
+    except (OSError, ValueError, subprocess.SubprocessError) as error:
+        return False, f"cannot check for known container escapes: {error}"
+    if escapes:
+        return False, f"{version} has known container escapes: {', '.join(escapes)}"
+    return True, f"{version} has no container escape that this version of skiff knows of"

@@ -1,0 +1,64 @@
+"""Decides whether the datastore listens on the node's address: only once other control-plane nodes need it."""
+
+import asyncio
+
+import msgspec
+
+from component_base.clock import Clock
+from component_base.rpc import RpcError
+from skiff.cluster.config import plan, settings
+from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
+from skiff.cluster.host.probe import Prober, accepts
+from skiff.cluster.membership import etcd_members
+from skiff.cluster.supervisor import launch
+from skiff.cluster.workflow import Say
+
+RESTART_SECONDS = 120.0
+
+
+async def expose(layout: Layout, clock: Clock, say: Say) -> None:
+    """Makes the running datastore reachable for a control-plane node that is about to join. Raises SettingsError."""
+    node = settings.of(layout)
+    # The port, not only the setting: an earlier call may have been interrupted before the restart.
+    if node.etcd_servers or (node.etcd_on_lan and await accepts(node.node_ip, node.ports.etcd_peer)):
+        _save(node, layout, exposed=True)
+        return
+    if not launch.supervisor_pid(layout):
+        raise SettingsError("the supervisor is not running; run `skiff up` first")
+    say(f"restarting the datastore, to listen on {node.node_ip} for other control-plane nodes")
+    _save(node, layout, exposed=True)
+    await _restart(layout, clock)
+
+
+async def migrate(layout: Layout, clock: Clock, say: Say) -> None:
+    """Closes the running datastore of an earlier version if it has a single member. Raises SettingsError."""
+    node = settings.of(layout)
+    if node.etcd_exposed is not None or node.role == "worker" or node.etcd_servers:
+        return
+    try:
+        async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
+            is_alone = not node.store_peers and len(await etcd.members()) == 1
+    except RpcError as error:
+        raise SettingsError(f"cannot list the datastore's members: {error.message}; run this again") from error
+    _save(node, layout, exposed=not is_alone)
+    if is_alone:
+        say("restarting the datastore, to listen on localhost only until `skiff token create --control-plane`")
+        await _restart(layout, clock)
+
+
+def _save(node: ClusterSettings, layout: Layout, *, exposed: bool) -> None:
+    settings.save(layout.settings, msgspec.structs.replace(node, etcd_exposed=exposed))
+
+
+async def _restart(layout: Layout, clock: Clock) -> None:
+    await launch.replace_supervisor(layout, clock)
+    try:
+        async with asyncio.timeout(RESTART_SECONDS):
+            async for process in launch.follow(layout, clock, RESTART_SECONDS):
+                if process.name == "etcd" and process.state == "ready":
+                    break
+            # The status of the apiserver does not say whether it has reconnected.
+            while not await Prober().is_ready(plan.apiserver(settings.of(layout), layout).probe):
+                await clock.sleep(launch.LOOK_SECONDS)
+    except TimeoutError:
+        raise SettingsError(f"the datastore has not restarted; {launch.end_of_log(layout, 'etcd')}") from None

@@ -159,6 +159,14 @@ class Sandboxes:
         core = self._core
         # No longer live, so its exit is expected.
         core.store.live_sandboxes.discard(record.id)
+        # Recorded first: after an interrupted stop, the next shim must not report half a network as ready.
+        if not record.stopped:
+            record.stopped = True
+            if record.id in core.store.sandboxes:
+                try:
+                    await core.store.save(record)
+                except RpcError:  # a full disk must not keep a pod running; it is tried again below
+                    record.stopped = False
         await self._backend.end(record.id)
         if record.network_list:
             await self._detach_network(record)

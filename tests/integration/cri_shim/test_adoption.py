@@ -334,3 +334,27 @@ async def test_a_containerd_shim_that_is_slow_to_answer_ends_no_pod_and_hides_no
     assert [item.state for item in listed if item.id == sandbox] == [cri.SANDBOX_READY]
     assert (await shim.exited(container)).exit_code == 137
     await shim.remove(sandbox)
+
+
+async def test_a_sandbox_whose_stop_was_interrupted_is_not_ready(shim: Node) -> None:
+    """Some CNI plugins have removed their part of its network, so the kubelet must not start containers in it."""
+    plugin, failing = shim.folder / "bin" / "interrupted", shim.folder / "interrupted"
+    plugin.parent.mkdir(exist_ok=True)
+    plugin.write_text(f"#!/bin/sh\n[ ! -e {failing} ] && exec /usr/lib/cni/portmap\n")
+    plugin.chmod(0o755)
+    configuration = min((shim.folder / "cni").iterdir())
+    original = configuration.read_text()
+    network = json.loads(original)
+    network["plugins"].append({"type": plugin.name})
+    configuration.write_text(json.dumps(network))
+    try:
+        sandbox = await shim.sandbox(shim.pod_config())
+        failing.touch()
+        with pytest.raises(RpcError):
+            await shim.runtime("StopPodSandbox", cri.PodSandboxId(pod_sandbox_id=sandbox))
+    finally:
+        failing.unlink(missing_ok=True)
+        configuration.write_text(original)
+    await restart(shim)
+    response = await shim.runtime("PodSandboxStatus", cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox))
+    assert response.status.state == cri.SANDBOX_NOTREADY

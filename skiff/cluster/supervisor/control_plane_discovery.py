@@ -23,6 +23,7 @@ from typing import cast
 from urllib.parse import urlsplit
 
 from component_base.clock import Clock
+from component_base.pki import write_file
 from kubeclient.kubeconfig import APISERVERS
 from kubeclient.servers import listed
 from skiff.cluster.config.settings import ClusterSettings, Layout
@@ -170,10 +171,8 @@ class Lookout:
             if url not in listed(self._file) and await self._is_ours(url):
                 log.info("a master is at %s now", url)
                 known = [url, *listed(self._file)][:MAX_NOTED]
-                part = self._file.with_suffix(".part")
                 try:
-                    part.write_text("".join(f"{one}\n" for one in known))
-                    part.replace(self._file)
+                    write_file(self._file, "".join(f"{one}\n" for one in known).encode(), 0o644)
                 except OSError as error:  # The disk may be full: the next answer is another chance.
                     log.warning("cannot write %s: %s", self._file, error)
 

@@ -9,6 +9,7 @@ import logging
 from ipaddress import ip_address
 
 from apimachinery import Obj, timestamps
+from apimachinery.names import dns1123_subdomain
 from controller_manager.certificates import subjects
 from controller_manager.views import CertificateSigningRequest, ConfigMap, Endpoints, Node, Service
 from kubeclient.agreements.bootstrap_tokens import node_group
@@ -47,7 +48,8 @@ DECIDED = ("Approved", "Denied")
 def questions(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
     """(subresource for the right, message for the condition), in order; the first allowed one approves the request."""
     subject, spec = subjects.subject_of(csr.spec.request), csr.spec
-    if subject is None:
+    # An invalid name is never taken and cannot be revoked, and in a URL it could stand for another Node.
+    if subject is None or dns1123_subdomain(subject.node_name):
         return []
     found, told = [], "Auto approving {} certificate after SubjectAccessReview."
     is_own = spec.username == subject.name
@@ -89,7 +91,7 @@ class ApprovalController(Syncer):
             return None
         if (subject := subjects.subject_of(csr.spec.request)) is None:
             return None
-        name = subject.name.removeprefix(subjects.NODE_PREFIX if subject.is_node else subjects.AGENT_PREFIX)
+        name = subject.node_name
         for subresource, message in questions(csr):
             if subresource == SELF_SERVING and (refusal := await self._serving_refusal(subject, name)):
                 # A new node may send its request a moment before its addresses are known here.

@@ -35,6 +35,11 @@ class Subject:
         return bool(self.dns or self.ips or self.others)
 
     @property
+    def node_name(self) -> str:
+        """The node for which the request of a kubelet or agent is. It is not validated."""
+        return self.name.removeprefix(NODE_PREFIX if self.is_node else AGENT_PREFIX)
+
+    @property
     def is_node(self) -> bool:
         return self.organizations == (NODES_GROUP,) and self.name.startswith(NODE_PREFIX)
 

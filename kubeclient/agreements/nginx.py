@@ -193,8 +193,8 @@ class Annotations:
         return text or default
 
     def _words(self, name: str, word: str, default: str = "", guards: bool = False) -> tuple[str, ...]:
-        text = self._read(name, rf"({word})(\s*,\s*({word})){{0,499}}", default, guards)
-        return tuple(re.split(r"\s*,\s*", text)) if text else ()
+        text = self._read(name, rf"[\s,]*({word})(\s*,[\s,]*({word})){{0,499}}[\s,]*", default, guards)
+        return tuple(text.replace(",", " ").split())
 
     def _boolean(self, name: str, default: bool = False, if_invalid: bool = False) -> bool:
         text = self._read(name, "(?s).*").lower()
@@ -268,7 +268,9 @@ class Annotations:
         scheme, _, address = self._read("auth-url", _ASKED, guards=True).partition("://")
         host, _, path = address.partition("/")
         method = self._read("auth-method", "GET|HEAD|POST|PUT|DELETE", "GET")
-        headers, signin = self._words("auth-response-headers", r"[\w-]+"), self._read("auth-signin", _SIGNIN)
+        # Only the listed headers are removed from requests. Without the list, a client could state its own identity.
+        headers = self._words("auth-response-headers", r"[\w-]+", guards=bool(address))
+        signin = self._read("auth-signin", _SIGNIN)
         parameter = self._read("auth-signin-redirect-param", _NAME, "rd")
         if signin and not re.search(rf"[?&]{re.escape(parameter)}=", signin):
             signin += f"{'&' if '?' in signin else '?'}{parameter}=$scheme://$http_host$escaped_request_uri"

@@ -4,6 +4,7 @@ Each node writes its own backups. One consists of two restic snapshots. The firs
 cluster.tar and an OCI layout of images, and describes both in its tags; the backup exists once that one does.
 """
 
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
@@ -16,6 +17,9 @@ NODE_TAG, VOLUMES_TAG = "skiff-node", "skiff-volumes"
 CLUSTER_FILE, IMAGES = "cluster.tar", "images"
 #: Another node's backup counts as current for 1.5 times its interval, or for this many seconds if it has no schedule.
 CURRENT_SECONDS = 86_400.0
+_SECONDS = r"[0-9]{1,11}(\.[0-9]+)?"
+#: The required tags and their values. Other hosts write them too, and `volumes` becomes an argument of restic.
+_TAGS = {NODE_TAG: "", "cluster": ".*", "time": _SECONDS, "interval": _SECONDS, "volumes": "[0-9a-f]*"}
 
 
 class NodeBackup(msgspec.Struct, frozen=True, kw_only=True):
@@ -55,7 +59,7 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
     for snapshot in snapshots:
         pairs = [tag.partition("=")[::2] for tag in snapshot.get("tags") or ()]
         tags = dict(pairs)
-        if {NODE_TAG, "cluster", "time", "interval", "volumes"} <= tags.keys():
+        if all(name in tags and re.fullmatch(pattern, tags[name]) for name, pattern in _TAGS.items()):
             backup = NodeBackup(
                 id=snapshot["id"],
                 node=snapshot["hostname"],

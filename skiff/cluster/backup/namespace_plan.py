@@ -62,8 +62,15 @@ def select(objects: Sequence[Saved], namespace: str) -> list[Saved]:
     inside = [saved for saved in inside if not _is_skipped(saved, selecting)]
     needed = {("namespaces", namespace), *((CRDS, saved.resource) for saved in inside)}
     needed |= {(VOLUMES, saved.body["spec"].get("volumeName")) for saved in inside if saved.resource == CLAIMS}
-    chosen = [*(saved for saved in live if (saved.resource, saved.name) in needed), *inside]
+    required = (saved for saved in live if (saved.resource, saved.name) in needed)
+    chosen = [*(saved for saved in required if not _is_foreign_volume(saved, namespace)), *inside]
     return sorted(chosen, key=lambda saved: _ORDER.index(saved.resource if saved.resource in _ORDER else ""))
+
+
+def _is_foreign_volume(saved: Saved, namespace: str) -> bool:
+    """Returns whether this is another namespace's PersistentVolume. A pending PVC can name any volume."""
+    claim = saved.body["spec"].get("claimRef") if saved.resource == VOLUMES else None
+    return claim is not None and claim.get("namespace") != namespace
 
 
 def _is_skipped(saved: Saved, services_with_selector: set[str]) -> bool:

@@ -107,6 +107,8 @@ class Restic:
             flags.append("--sparse")
         self._run("restore", snapshot, "--json", "--no-lock", "--verify", *flags)
         for name in names:
+            if (target / name).is_symlink():  # skiff stores none, and a pod would get the host's files as its volume
+                raise ResticError(f"{name} in snapshot {snapshot[:8]} is a symbolic link; choose another --snapshot")
             if not (target / name).exists():
                 raise ResticError(f"snapshot {snapshot[:8]} of {self.access} lacks {name}; choose another --snapshot")
 

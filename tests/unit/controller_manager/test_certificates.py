@@ -381,3 +381,12 @@ async def test_a_serving_request_is_left_to_people_if_its_node_is_missing_but_no
     api.refuse.append(StatusError(500, "InternalError", "the store does not answer"))
     with pytest.raises(StatusError, match="the store does not answer"):  # so the runner tries again
         await controller.sync("c", approval.SERVING_PATIENCE_SECONDS)
+
+
+@pytest.mark.parametrize("name", ["n1/status", "n1?", "n1#", "n%31", "N1", "n1 ", "n1\n", ""])
+def test_another_spelling_of_a_node_name_is_never_approved(name: str) -> None:
+    """No Node has such a name, so it would count as free, while a URL with it can lead to the Node n1."""
+    user = f"system:node:{name}"
+    assert not asked(csr(request(user, ["system:nodes"]), approval.KUBELET_CLIENT_SIGNER, CLIENT))
+    assert not asked(csr(request(user, ["system:nodes"], ["n1"]), approval.KUBELET_SERVING_SIGNER, SERVING, user))
+    assert not asked(csr(request(f"system:node-agent:{name}", ["system:node-agents"]), approval.CLIENT_SIGNER, CLIENT))

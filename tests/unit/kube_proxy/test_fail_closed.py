@@ -292,3 +292,15 @@ async def test_a_certificate_that_expires_in_use_raises_one_event(tenants: Tenan
     assert sorted(text.split('"')[1] for _, text in tenants.events) == ["gateway", "ingress"]
     tenants.ingress("a/other", "other.test/")
     assert [reason for reason, _ in tenants.events] == ["CertificateExpired"] * 2
+
+
+@pytest.mark.parametrize(("headers", "is_closed"), [("X-User,", False), (",X-User, ,", False), ("X-User;X-Role", True)])
+def test_a_typo_does_not_let_clients_set_the_headers_of_auth_url(headers: str, is_closed: bool) -> None:
+    given = nginx(auth_url="http://auth.a.svc/", auth_response_headers=headers)
+    annotations = Annotations("a/app", given, True, lambda key: {}, set())
+    assert annotations.is_closed is is_closed
+    filters = annotations.rule("", "prefix", RouteBackend("a", "app", ""), False).filters
+    assert filters
+    assert filters.admission
+    assert filters.admission.auth
+    assert is_closed or filters.admission.auth.headers == ("x-user",)

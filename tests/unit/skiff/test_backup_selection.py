@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -11,6 +12,7 @@ from skiff.cluster.backup import catalog, namespace_plan
 from skiff.cluster.backup.catalog import NodeBackup
 from skiff.cluster.backup.namespace_plan import Saved
 from skiff.cluster.backup.node_backup import fingerprint
+from skiff.cluster.backup.restic import Access, Restic
 from skiff.cluster.config.settings import SettingsError
 
 
@@ -56,7 +58,7 @@ def test_data_precede_workloads_and_finished_work_is_not_repeated() -> None:
     expected = [
         saved("namespaces", "ns", ""),
         saved(namespace_plan.CRDS, "databases.example.com", ""),
-        saved("persistentvolumes", "pvc-1", ""),
+        saved("persistentvolumes", "pvc-1", "", spec={"claimRef": {"namespace": "ns"}}),
         saved("persistentvolumeclaims", "data", owner="Database", spec={"volumeName": "pvc-1"}),
         saved("secrets", "password", owner="Database"),
         saved("databases.example.com", "db"),
@@ -69,3 +71,23 @@ def test_data_precede_workloads_and_finished_work_is_not_repeated() -> None:
         saved("jobs.batch", "migration", status={"conditions": [{"type": "Complete", "status": "True"}]}),
     ]
     assert namespace_plan.select([*skipped, *reversed(expected)], "ns") == expected
+
+
+def test_a_pvc_does_not_bring_back_the_volume_of_another_namespace() -> None:
+    claim = saved("persistentvolumeclaims", "data", spec={"volumeName": "pvc-1"})
+    foreign = saved("persistentvolumes", "pvc-1", "", spec={"claimRef": {"namespace": "other"}})
+    assert namespace_plan.select([claim, foreign], "ns") == [claim]
+
+
+@pytest.mark.parametrize("tag", ["volumes=--help", "volumes=latest", "time=soon", "time=nan", "interval="])
+def test_a_snapshot_with_an_invalid_tag_is_no_backup(tag: str) -> None:
+    good = backup(volumes_snapshot="0123abcd", time=1798608000.25)
+    snapshot = {"id": "1", "hostname": "a", "tags": good.tags()}
+    assert catalog.parse([{**snapshot, "tags": [*good.tags(), tag]}, snapshot]) == [good]
+
+
+def test_a_link_is_not_restored_as_a_volume(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(Restic, "_run", Mock(return_value=Mock(stdout=b"")))
+    (tmp_path / "pvc-1").symlink_to(tmp_path)
+    with pytest.raises(SettingsError, match="symbolic link"):
+        Restic(Access("repository", "password"), None, print).restore("0123abcd", ["pvc-1"], tmp_path)

@@ -1,6 +1,6 @@
 """What is wrong with the cluster on this host, each in one sentence with what to do: the second half of `skiff doctor`.
 
-`skiff up` mends an address that has changed and certificates that have ended, where that is possible.
+`skiff up` repairs an address that has changed and expired certificates, where that is possible.
 """
 
 import shutil
@@ -11,7 +11,7 @@ from component_base.clock import Clock
 from component_base.hosts import has_address
 from component_base.pki import LEAF_DAYS
 from skiff.cluster.config.plan import UNPRIVILEGED
-from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import fallback_address, preflight, storage
 from skiff.cluster.host.preflight import Finding
 from skiff.cluster.membership import versions
@@ -39,7 +39,7 @@ def inspect_node(layout: Layout) -> Iterator[Finding]:
         yield Finding("version", False, detail, "`skiff upgrade` restarts them; pods keep running", fatal=False)
 
 
-def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
+def inspect_cluster(node: ClusterSettings, layout: Layout, clock: Clock) -> Iterator[Finding]:
     """Only reads, and asks no other host."""
     try:
         ends = certificates.expiries(layout, clock)
@@ -52,7 +52,7 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
     said = "later than all certificates" if is_right else f"{ahead / 3600:.1f} h before certificates begin"
     advice = "set the clock (`timedatectl set-ntp true`); if it was wrong when they were made, `skiff certs renew`"
     yield Finding("clock", is_right, said, advice)
-    for version, address in zip(wanted.versions, wanted.node_ips, strict=False):
+    for version, address in zip(node.versions, node.node_ips, strict=False):
         is_kept, is_here = fallback_address.is_kept(address), has_address(address)
         said = address if is_here else f"this host no longer has {address}, which the cluster uses"
         if is_kept:
@@ -60,8 +60,8 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
         other = preflight.primary_ip(version, preflight.INNER_DEVICES)
         advice = f"`skiff up` changes it to {other}" if other else f"{preflight.lacks(version)}; give it one"
         yield Finding("address of this node", is_here and not is_kept, said, advice, fatal=not is_here)
-    if wanted.role == "worker" and worker_certificates.has_expired(layout, clock):
-        advice = worker_certificates.rejoin_advice(wanted.node_name)
+    if node.role == "worker" and worker_certificates.has_expired(layout, clock):
+        advice = worker_certificates.rejoin_advice(node.node_name)
         yield Finding("identity of this node", False, "its certificate has expired", advice)
     # Certificates expire with their CA, and nothing rotates a CA automatically.
     last = [one for one in ends if one.name.endswith("ca") and one.days < LEAF_DAYS]
@@ -72,19 +72,19 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
         advice = f"run `skiff certs rotate-{rotation}` on a control-plane node to complete it"
         yield Finding("key rotation", False, "unfinished: the old keys are still in use", advice, fatal=False)
     seen = set()
-    for folder in (layout.state, layout.logs):  # may be on one disk
-        if folder.exists() and folder.stat().st_dev not in seen:
-            seen.add(folder.stat().st_dev)
-            usage = shutil.disk_usage(folder)
+    for directory in (layout.state, layout.logs):  # may be on one disk
+        if directory.exists() and directory.stat().st_dev not in seen:
+            seen.add(directory.stat().st_dev)
+            usage = shutil.disk_usage(directory)
             share = usage.free / usage.total
             said = f"{share:.0%} free, {usage.free / 1024**3:.1f} GiB"
-            advice = "free some: pods are ended when it runs short, and the store takes no writes when it is full"
-            yield Finding(f"disk of {folder}", share > LEAST_FREE, said, advice, fatal=share < LEAST_FREE / 10)
+            advice = "free some: pods are evicted when it runs short, and the datastore takes no writes when it is full"
+            yield Finding(f"disk of {directory}", share > LEAST_FREE, said, advice, fatal=share < LEAST_FREE / 10)
     if not launch.supervisor_pid(layout):
-        taken = launch.taken_ports(wanted)
-        yield Finding("services", not taken, taken or "stopped, and their ports are free", "end that program")
+        taken = launch.taken_ports(node)
+        yield Finding("components", not taken, taken or "stopped, and their ports are free", "end that program")
         return
-    for version in wanted.versions if wanted.pods else ():  # the kubelet has turned it on
+    for version in node.versions if node.pods else ():  # the kubelet has turned it on
         switch = "net.ipv4.ip_forward" if version == 4 else "net.ipv6.conf.all.forwarding"
         is_on = Path("/proc/sys", *switch.split(".")).read_text().strip() != "0"
         said = "on" if is_on else "off: pods reach nothing outside of this host, and no pods of other nodes"
@@ -102,11 +102,11 @@ def inspect_cluster(wanted: ClusterSettings, layout: Layout, clock: Clock) -> It
 def _renewal(name: str) -> str:
     """How to replace the certificate that `certificates.expiries` calls `name`."""
     is_authority = name.endswith("ca")
-    if f"{name}.crt" in OUTSIDE_STORE:
-        folder = "a new FOLDER" if is_authority else "its FOLDER"
+    if f"{name}.crt" in EXTERNAL_ETCD_FILES:
+        directory = "a new FOLDER" if is_authority else "its FOLDER"
         return (
-            f"run `skiff certs store` with {folder}, give the store's members theirs, and run `skiff up "
-            "--etcd-certificates FOLDER` on each master"
+            f"run `skiff certs store` with {directory}, give the datastore's members theirs, and run `skiff up "
+            "--etcd-certificates FOLDER` on each control-plane node"
         )
     return (
         "run `skiff certs rotate-ca`; after the expiry, on each control-plane node"

@@ -121,12 +121,12 @@ def disable(name: str, state_dir: Path) -> None:
     click.echo(f"{name} is disabled; `skiff addons enable {name}` brings ours back.")
 
 
-def _switch(layout: Layout, wanted: ClusterSettings, disabled: tuple[str, ...]) -> None:
-    """Changes this master's settings, and restarts the controller_manager if it runs."""
+def _switch(layout: Layout, node: ClusterSettings, disabled: tuple[str, ...]) -> None:
+    """Changes this control-plane node's settings, and restarts the controller_manager if it runs."""
     if os.geteuid() != 0:
         stop(f"this needs root; run {preflight.as_root('addons')} …")
-    if disabled == wanted.disabled_addons:
+    if disabled == node.disabled_addons:
         return
-    settings.save(layout.settings, msgspec.structs.replace(wanted, disabled_addons=disabled))
+    settings.save(layout.settings, msgspec.structs.replace(node, disabled_addons=disabled))
     if launch.supervisor_pid(layout):
         asyncio.run(launch.replace_supervisor(layout, SystemClock()))

@@ -28,21 +28,23 @@ def stop(sentence: str, code: int = 1) -> NoReturn:
     sys.exit(code)
 
 
-def _may_be_used(context: click.Context, _option: click.Parameter, folder: Path) -> Path:
-    """Ends the command if only root may use or make the folder: what failed later would be harder to understand."""
+def _may_be_used(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
+    """Ends the command if only root may use or make the directory: what failed later would be harder to understand."""
     if context.command.name in ("up", "join", "doctor"):
-        return folder  # these commands say themselves what they need root for
-    # Without the right to look into a folder, `exists` of a path below it is False.
-    nearest = next((each for each in (folder.absolute(), *folder.absolute().parents) if os.path.exists(each)), folder)
+        return directory  # these commands say themselves what they need root for
+    # Without permission to look into a directory, `exists` of a path below it is False.
+    nearest = next(
+        (each for each in (directory.absolute(), *directory.absolute().parents) if os.path.exists(each)), directory
+    )
     if not os.access(nearest, os.R_OK | os.W_OK | os.X_OK):
         from skiff.cluster.host import preflight
 
-        if nearest == folder.absolute() or not os.access(nearest, os.X_OK):
-            stop(f"the cluster in {folder} belongs to root; run {preflight.as_root()}")
+        if nearest == directory.absolute() or not os.access(nearest, os.X_OK):
+            stop(f"the cluster in {directory} belongs to root; run {preflight.as_root()}")
         if context.command.name == "restore":
-            stop(f"making {folder} needs root; run {preflight.as_root()}")
-        stop(f"there is no cluster in {folder}; `skiff up` makes one")
-    return folder
+            stop(f"making {directory} needs root; run {preflight.as_root()}")
+        stop(f"there is no cluster in {directory}; `skiff up` makes one")
+    return directory
 
 
 STATE_DIR = click.option(
@@ -53,7 +55,7 @@ STATE_DIR = click.option(
     envvar="SKIFF_STATE_DIR",
     show_envvar=True,
     callback=_may_be_used,
-    help="Folder of the cluster on this host.",
+    help="Directory of the cluster on this host.",
 )
 
 ENTRANCE = click.option(

@@ -67,8 +67,8 @@ def _is_there(layout: Layout) -> bool:
 
 def _ask(layout: Layout) -> None:
     """Ends the command unless the user agrees."""
-    click.echo("This deletes, for good:")
-    for line in belongings(layout):
+    click.echo("This permanently deletes:")
+    for line in deletion_summary(layout):
         click.echo(f"  {line}")
     try:
         agreed = click.confirm("Delete all this?")
@@ -79,7 +79,7 @@ def _ask(layout: Layout) -> None:
         stop("nothing was deleted")
 
 
-def belongings(layout: Layout) -> list[str]:
+def deletion_summary(layout: Layout) -> list[str]:
     """One line for each kind of thing that will be deleted. If the settings cannot be read, only the lines that need
     them are missing.
     """
@@ -109,16 +109,16 @@ def _cluster(wanted: settings.ClusterSettings | None, layout: Layout) -> str:
     if wanted.role == "worker":
         return f"node {wanted.node_name}; {wanted.server} lists it until `kubectl delete node {wanted.node_name}`"
     if wanted.etcd_servers:
-        return f"master {wanted.node_name} with its keys; the store at {', '.join(wanted.etcd_servers)} stays"
+        return f"control-plane node {wanted.node_name} with its keys; etcd at {', '.join(wanted.etcd_servers)} stays"
     others = {urlsplit(url).hostname for url in etcd_members.known_urls(wanted, layout)} - {wanted.node_ip}
     if others:
-        return f"master {wanted.node_name}; the cluster goes on, on {', '.join(sorted(map(str, others)))}"
+        return f"control-plane node {wanted.node_name}; the cluster continues on {', '.join(sorted(map(str, others)))}"
     return f"the cluster: all its objects and keys{_size(layout.etcd)} in {layout.state}"
 
 
-def _size(folder: Path) -> str:
+def _size(directory: Path) -> str:
     """As ` (12M)`; "" if it takes long to find out."""
-    command = ["du", "-shx", str(folder)]
+    command = ["du", "-shx", str(directory)]
     try:
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=5.0)
     except (OSError, subprocess.TimeoutExpired):

@@ -13,7 +13,7 @@ from skiff.commands.conventions import STATE_DIR, stop
 @click.command(short_help="start this host's part of the cluster at boot")
 @STATE_DIR
 def install(state_dir: Path) -> None:
-    """Write and enable skiff.service, a systemd unit, on a master or a worker.
+    """Write and enable skiff.service, a systemd unit, on a control-plane node or a worker.
 
     From then on systemd also watches the cluster, and `systemctl start` and `stop` are `skiff up` and `skiff down`.
     """
@@ -32,10 +32,10 @@ def install(state_dir: Path) -> None:
         click.echo("Systemd does not run now, so this is for the next boot with it.")
 
 
-@click.command(short_help="start nothing at boot any more")
+@click.command(short_help="remove the systemd unit")
 @STATE_DIR
 def uninstall(state_dir: Path) -> None:
-    """Remove skiff.service. The cluster and its data stay, and what runs goes on."""
+    """Remove skiff.service. The cluster and its data stay, and what runs continues."""
     preflight.need_root("units of systemd belong to root")
     removed = systemd.uninstall(Layout.of(state_dir))
     click.echo(

@@ -1,4 +1,4 @@
-"""`skiff join`: make this host a worker, or a further master, of a cluster that runs elsewhere."""
+"""`skiff join`: make this host a worker, or an additional control-plane node, of a cluster that runs elsewhere."""
 
 from pathlib import Path
 from typing import Any
@@ -18,13 +18,13 @@ from skiff.commands.conventions import STATE_DIR, Progress, stop
 from skiff.commands.up import EXTRA_CONFIG, NODE_IP, PODS, REGISTRY_MIRROR, check_extra_flags, extra_flags
 
 
-@click.command(short_help="make this host a worker or a further master of a cluster")
+@click.command(short_help="make this host a worker or an additional control-plane node of a cluster")
 @click.option("--server", default="", help="URL of the cluster's apiserver, https://HOST:PORT.")
 @click.option("--token", default="", help="A token made there by `skiff token create`.")
-@click.option("--ca-hash", default="", help="sha256:… of the cluster's authority, from the same place.")
+@click.option("--ca-hash", default="", help="sha256:… of the cluster's CA, from the same place.")
 @click.option("--ca-data", default="", help="The CA certificate in base64, if the cluster rejects anonymous requests.")
-@click.option("--control-plane", "as_master", is_flag=True, help="Make this host a further master.")
-@click.option("--certificate-key", default="", help="Opens the shared keys; `skiff token create --control-plane`.")
+@click.option("--control-plane", "control_plane", is_flag=True, help="Make this host an additional control-plane node.")
+@click.option("--certificate-key", default="", help="Decrypts the shared keys; `skiff token create --control-plane`.")
 @click.option("--node-name", help="Name of this node; the host's name by default.")
 @click.option("--node-ip", help=NODE_IP)
 @STATE_DIR
@@ -37,7 +37,7 @@ def join(
     token: str,
     ca_hash: str,
     ca_data: str,
-    as_master: bool,
+    control_plane: bool,
     certificate_key: str,
     node_name: str | None,
     node_ip: str | None,
@@ -47,7 +47,7 @@ def join(
     extra: tuple[str, ...],
     wait: bool,
 ) -> None:
-    """Make this host a worker, or a further master with --control-plane.
+    """Make this host a worker, or an additional control-plane node with --control-plane.
 
     Once it has joined, the command (or `skiff up`) starts it again without a token. On a control-plane node whose
     datastore is lost, damaged or outdated, it replaces the etcd member and keeps the volumes.
@@ -56,16 +56,18 @@ def join(
     progress, layout = Progress(clock), Layout.of(state_dir)
     try:
         settings.check_mirrors({registry: url for registry, url in registry_mirrors.items() if url})
-        if pods is False and not as_master:
+        if pods is False and not control_plane:
             raise SettingsError("--no-pods: a worker is there for pods; add --control-plane, or leave it out")
-        if as_master:
+        if control_plane:
             check_key(certificate_key)
         elif certificate_key:
-            raise SettingsError("--certificate-key: it is for masters; add --control-plane, or leave it out")
+            raise SettingsError(
+                "--certificate-key: it is for control-plane nodes; add --control-plane, or leave it out"
+            )
         given: dict[str, Any] = {"registry_mirrors": registry_mirrors} if registry_mirrors else {}
         if extra:  # checked before the cluster knows of this host
             given["extra_config"] = extra_flags(extra)
-            like = ClusterSettings(node_name="", role="control-plane" if as_master else "worker", **given)
+            like = ClusterSettings(node_name="", role="control-plane" if control_plane else "worker", **given)
             check_extra_flags(like.extra_config, plan.processes(like, layout))
         options = JoinOptions(server, token, ca_hash, node_name, node_ip, certificate_key, pods is not False, ca_data)
         preflight.need_root("joining a cluster needs root, for containers and network")
@@ -74,8 +76,8 @@ def join(
             wanted = settings.merge(wanted, msgspec.structs.replace(wanted, **given), frozenset(given))
             start_node(wanted, layout, progress.say, wait)
     except KeyboardInterrupt:
-        stop("interrupted; what has started goes on: `skiff status` shows it, `skiff down` stops it", 130)
+        stop("interrupted; what has started continues: `skiff status` shows it, `skiff down` stops it", 130)
     if wanted.role == "worker":
         click.echo(f"\nThis host is node {wanted.node_name} of {wanted.server}.")
     else:
-        click.echo(f"\nThis host is master {wanted.node_name}; its apiserver is {wanted.server}.")
+        click.echo(f"\nThis host is control-plane node {wanted.node_name}; its apiserver is {wanted.server}.")

@@ -22,12 +22,12 @@ from skiff.commands.conventions import STATE_DIR, stop
 from skiff.ctl.printing.columns import show
 
 
-@click.command("status", short_help="what runs, since when, and what is wrong")
+@click.command("status", short_help="show the state of this node's components")
 @STATE_DIR
 def show_status(state_dir: Path) -> None:
-    """Show the services of this host, who leads the cluster, and when the first certificate ends.
+    """Show the components of this host, who leads the cluster, and when the first certificate expires.
 
-    Exit code 0 when every service is ready.
+    Exit code 0 when every component is ready.
     """
     layout, clock = Layout.of(state_dir), SystemClock()
     current = status.read(layout.status)
@@ -41,22 +41,24 @@ def show_status(state_dir: Path) -> None:
     rows = []
     for process in current.processes:
         running = status.is_running(process.pid, process.argv)
-        state = process.state if running or process.state in ("waiting", "backoff", "stopped") else "ended"
+        state = process.state if running or process.state in ("waiting", "backoff", "stopped") else "exited"
         # Without a supervisor, the time at which a process ended is unknown.
-        since = ages.human(now - process.since) if process.since and state != "ended" else "-"
+        since = ages.human(now - process.since) if process.since and state != "exited" else "-"
         rows.append(
             (process.name, state, str(process.pid or "-"), since, str(process.restarts), process.last_exit or "-")
         )
-    show([("SERVICE", "STATE", "PID", "FOR", "RESTARTS", "LAST END"), *rows])
+    show([("COMPONENT", "STATE", "PID", "FOR", "RESTARTS", "LAST EXIT"), *rows])
     wanted = settings.load(layout.settings)
-    # Only masters can ask the store. If this one has ended, only others know the leaders.
+    # Only control-plane nodes can ask the datastore. If this one has ended, only others know the leaders.
     if wanted is not None and wanted.role == "control-plane":
         found = [one for one in asyncio.run(leaders.find(wanted, layout)) if alive or one.name != leaders.UNKNOWN]
         if found:
             click.echo()
-            show([("LEADS", "ON", "REMARK"), *((each.service, each.name, each.remark or "-") for each in found)])
+            show(
+                [("COMPONENT", "LEADER", "REMARK"), *((each.service, each.name, each.remark or "-") for each in found)]
+            )
     for expiry in certificates.expiries(layout, clock)[:1]:
-        click.echo(f"\nThe first certificate to end is {expiry.name}, in {expiry.days:.0f} days.")
+        click.echo(f"\nThe first certificate to expire is {expiry.name}, in {expiry.days:.0f} days.")
     for finding in schedules.inspect(wanted, layout, now) if wanted is not None else ():
         click.echo(f"{finding.subject.capitalize()}: {finding.detail}{'' if finding.ok else f'; {finding.advice}'}.")
     for finding in health.inspect_node(layout):
@@ -71,7 +73,7 @@ def show_status(state_dir: Path) -> None:
         raise SystemExit(1)
 
 
-@click.command(short_help="look at this host, and its cluster, for what is wrong")
+@click.command(short_help="check this host and its cluster for problems")
 @STATE_DIR
 def doctor(state_dir: Path) -> None:
     """Check this host and the cluster on it: one line for each check, with what to do where something is wrong.
@@ -97,13 +99,13 @@ def doctor(state_dir: Path) -> None:
     raise SystemExit(1 if any(one.fatal and not one.ok for one in found) else 0)
 
 
-@click.command(short_help="the log of a service")
-@click.argument("service")
+@click.command(short_help="print the log of a component")
+@click.argument("service", metavar="COMPONENT")
 @STATE_DIR
-@click.option("-f", "--follow", is_flag=True, help="Go on as it grows.")
+@click.option("-f", "--follow", is_flag=True, help="Stream new lines.")
 @click.option("-n", "--lines", default=100, show_default=True, help="How many of the last lines.")
 def logs(service: str, state_dir: Path, follow: bool, lines: int) -> None:
-    """Print the end of the log of a SERVICE: one that `skiff status` lists, or `supervisor`, which starts them."""
+    """Print the end of the log of a COMPONENT: one that `skiff status` lists, or `supervisor`, which starts them."""
     layout = Layout.of(state_dir)
     if service == "supervisor" and systemd.is_in_charge(layout):
         command = ["journalctl", f"--unit={systemd.UNIT}", f"--lines={lines}", "--no-pager"]

@@ -1,4 +1,4 @@
-"""`skiff node`: hosts of the cluster, seen from a master."""
+"""`skiff node`: hosts of the cluster, seen from a control-plane node."""
 
 import asyncio
 import re
@@ -33,27 +33,27 @@ then `skiff certs rotate-encryption-key`, and replace the contents of all Secret
 any repository whose password it had, or the next backup gives it the new keys."""
 
 
-@click.group(short_help="hosts of the cluster: when some are lost")
+@click.group(short_help="remove nodes, or recover from a lost quorum")
 def node() -> None:
-    """Hosts of this cluster. Run it on a master."""
+    """Hosts of this cluster. Run it on a control-plane node."""
 
 
 @node.command("alone")
 @STATE_DIR
 @YES
 def node_alone(state_dir: Path, yes: bool) -> None:
-    """Go on with this master alone, when so many are lost for good that the store has no majority.
+    """Recover from a lost etcd quorum by making this node the only member.
 
-    Changes that this master had not received are lost. Choose the master that was up last.
+    Changes that this control-plane node had not received are lost. Choose the control-plane node that was up last.
     """
     layout, wanted = control_plane(state_dir)
     clock = SystemClock()
     if not yes:
-        click.confirm("The other masters may never come back with their data. Go on alone?", abort=True)
+        click.confirm("The other control-plane nodes may never come back with their data. Continue alone?", abort=True)
     say = Progress(clock).say
     with workflow.lock(layout, say):
-        asyncio.run(quorum.go_on_alone(wanted, layout, clock, say))
-    click.echo("\nRun `skiff node remove NAME` for each of the lost, then add masters again.")
+        asyncio.run(quorum.force_new_cluster(wanted, layout, clock, say))
+    click.echo("\nRun `skiff node remove NAME` for each of the lost, then add control-plane nodes again.")
 
 
 @node.command("remove")
@@ -75,11 +75,11 @@ def node_remove(state_dir: Path, name: str, force: bool) -> None:
         try:
             was_member = asyncio.run(etcd_members.forget(wanted, layout, name, force))
         except RpcError as error:
-            stop(f"the store does not remove the member {name}: {error.message}")
-        except etcd_members.StillThereError:
-            stop(f"{name} is a master that answers; {STILL_RUNNING}")
+            stop(f"the datastore does not remove the member {name}: {error.message}")
+        except etcd_members.MemberAliveError:
+            stop(f"{name} is a control-plane node that responds; {STILL_RUNNING}")
         if was_member:
-            click.echo(f"the store goes on without its member {name}")
+            click.echo(f"the datastore continues without its member {name}")
 
     async def remove(client: RestClient) -> None:
         path = f"/api/v1/nodes/{name}"

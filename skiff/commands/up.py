@@ -49,39 +49,39 @@ REGISTRY_MIRROR = click.option(
     multiple=True,
     metavar="HOST=URL",
     callback=_mirrors,
-    help="Pull this node's images of registry HOST from URL instead; may be repeated. `HOST=` ends it.",
+    help="Pull this node's images of registry HOST from URL instead; may be repeated. `HOST=` removes the mirror.",
 )
 EXTRA_CONFIG = click.option(
     "--extra-config",
     "extra",
     multiple=True,
     metavar="SERVICE.FLAG=VALUE",
-    help="Start SERVICE with this flag too; may be repeated. It is kept until others are given ('': none).",
+    help="Start COMPONENT with this flag too; may be repeated. It is kept until others are given ('': none).",
 )
-NODE_IP = "Address of this node, or one of each IP family; those towards the outside by default."
+NODE_IP = "IP address of this node, or one of each IP family. By default, the default route's source address."
 PODS = click.option(
     "--pods/--no-pods",
     default=None,
-    help="Without pods this host is a master and no node: it needs no containerd, and other hosts run the pods.",
+    help="With --no-pods, this host runs only the control plane: no kubelet and no container runtime.",
 )
 
 
-@click.command(short_help="start (or make) the cluster on this host")
+@click.command(short_help="create or start the cluster on this host")
 @STATE_DIR
 @click.option("--node-name", help="Name of this node; the host's name by default.")
 @click.option("--node-ip", help=NODE_IP)
-@click.option("--service-cidr", help="Range of Services (10.96.0.0/16), or one of each IP family.")
-@click.option("--pod-cidr", help="Range of pods (10.244.0.0/16), or one of each IP family.")
+@click.option("--service-cidr", help="Service CIDR (10.96.0.0/16), or one of each IP family.")
+@click.option("--pod-cidr", help="Pod CIDR (10.244.0.0/16), or one of each IP family.")
 @click.option("--cluster-domain", help="DNS domain of the cluster (cluster.local).")
 @click.option("--apiserver-port", type=click.IntRange(1, 65535), help="Port of the apiserver (6443).")
 @click.option(
-    "--apiserver-name", "extra_names", multiple=True, help="Further name or address for the apiserver's certificate."
+    "--apiserver-name", "extra_names", multiple=True, help="Additional name or address for the apiserver's certificate."
 )
-@click.option("--etcd-servers", help="URLs of a store to use instead of our own, comma-separated.")
+@click.option("--etcd-servers", help="URLs of an external etcd cluster, comma-separated.")
 @click.option(
     "--etcd-certificates",
     type=click.Path(path_type=Path, file_okay=False, exists=True),
-    help="Folder with ca.crt, client.crt and client.key for --etcd-servers; `skiff certs store` makes one.",
+    help="Directory with ca.crt, client.crt and client.key for --etcd-servers; `skiff certs store` makes one.",
 )
 @click.option(
     "--container-runtime",
@@ -104,7 +104,7 @@ PODS = click.option(
     "--history",
     metavar="DURATION",
     help="Keep past states of all objects for so long (5m), for `skiffctl history` and the dashboard; takes memory. "
-    "Give it on each master; those that join later take it over.",
+    "Set it on each control-plane node; nodes that join later inherit it.",
 )
 @click.option(
     "--classic-tokens/--no-classic-tokens",
@@ -115,8 +115,8 @@ PODS = click.option(
 @click.option(
     "--metrics",
     type=click.Choice(["host", "pods"]),
-    help="Who can read those of scheduler, controller manager and proxy: this host, or also pods with the right to, "
-    "such as kube-prometheus. Give it on each host; those that join later take it over.",
+    help="Who can scrape metrics from the scheduler, controller manager and kube-proxy. `host`: localhost only. "
+    "`pods`: also pods with RBAC permission. Set it on each node; nodes that join later inherit it.",
 )
 @click.option(
     "--profile",
@@ -131,7 +131,7 @@ PODS = click.option(
     help="Start although a disk or the volumes directory is gone, because you moved the data or they are lost.",
 )
 @click.option("--wait/--no-wait", default=True, show_default=True, help="Wait until the node is Ready.")
-@click.option("--foreground", is_flag=True, help="Stay, and end the services with this process: for systemd.")
+@click.option("--foreground", is_flag=True, help="Run the supervisor in the foreground, as the systemd unit does.")
 @click.option(
     "--kubeconfig/--no-kubeconfig", "write_context", default=True, show_default=True, help="Write the context `skiff`."
 )
@@ -151,7 +151,7 @@ def up(
 ) -> None:
     """Start the cluster of this host, and create it if there is none.
 
-    Its services run as separate processes under a supervisor; the command ends when the cluster is ready for use.
+    Its components run as separate processes under a supervisor; the command ends when the cluster is ready for use.
     """
     clock, layout = SystemClock(), Layout.of(state_dir)
     progress = Progress(clock)
@@ -191,7 +191,7 @@ def up(
     except RpcError as error:
         stop(f"--container-runtime=docker: {error.message}")
     except KeyboardInterrupt:
-        stop("interrupted; what has started goes on: `skiff status` shows it, `skiff down` stops it", 130)
+        stop("interrupted; what has started continues: `skiff status` shows it, `skiff down` stops it", 130)
     say_what_next(write_context, layout)
 
 
@@ -229,7 +229,8 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
     if apiserver_port is not None:
         ports = msgspec.structs.replace(ports, apiserver=apiserver_port)
         changed.add("ports")
-    # A master without pods is there for other hosts to join; the recipe is for those who try things on one host.
+    # A control-plane node without pods is there for other hosts to join; the recipe is for those who try things on one
+    # host.
     alone = {"classic_tokens": bool(given.get("pods", True))}
     fields = {"node_name": os.uname().nodename.lower(), "ports": ports, "etcd_exposed": False, **alone, **given}
     wanted = ClusterSettings(**fields)  # type: ignore[arg-type]
@@ -245,7 +246,7 @@ def decide(layout: Layout, given: dict[str, object], apiserver_port: int | None)
 
 
 def extra_flags(entries: Sequence[str]) -> dict[str, str]:
-    """`SERVICE.FLAG` -> value. Empty entries are ignored, so a single empty one removes all earlier settings."""
+    """`COMPONENT.FLAG` -> value. Empty entries are ignored, so a single empty one removes all earlier settings."""
     found = {}
     for entry in filter(None, entries):
         name, equals, value = entry.partition("=")
@@ -257,15 +258,15 @@ def extra_flags(entries: Sequence[str]) -> dict[str, str]:
 
 
 def check_extra_flags(extra: Mapping[str, str], processes: Sequence[plan.Process], is_running: bool = False) -> None:
-    """Has the services check their flags before anything is changed. If the cluster `is_running`, the apiserver checks
-    all files, too: a mistake would end it for everybody. Raises SettingsError.
+    """Has the components check their flags before anything is changed. If the cluster `is_running`, the apiserver
+    checks all files, too: a mistake would end it for everybody. Raises SettingsError.
     """
     known = {process.name: process for process in processes if process.takes_extra_flags}
     if unknown := sorted({name.partition(".")[0] for name in extra} - known.keys()):
-        raise SettingsError(f"--extra-config: there is no service {unknown[0]!r}; there are: {', '.join(known)}")
+        raise SettingsError(f"--extra-config: there is no component {unknown[0]!r}; there are: {', '.join(known)}")
     for name, process in known.items():
         if any(entry.startswith(f"{name}.") for entry in extra):
-            # With --help, a service checks the flags before it and ends. It will not run in the user's folder.
+            # With --help, a component checks the flags before it and ends. It will not run in the user's directory.
             ask = "--check" if is_running and name == "apiserver" else "--help"
             asked = subprocess.run([*process.argv, ask], capture_output=True, text=True, check=False, cwd="/")
             if asked.returncode != 0:
@@ -281,7 +282,9 @@ def kept_history(text: str) -> float:
         seconds = 0.0
     if not SHORTEST_HISTORY <= seconds <= LONGEST_HISTORY:
         raise SettingsError(f"--history: {text!r} is not between 1m and 24h; 5m is the default")
-    click.echo(f"The store keeps past states for {text} at least, twice that at most: 4 MB of memory for 1000 writes.")
+    click.echo(
+        f"The datastore keeps past states for {text} at least, twice that at most: 4 MB of memory for 1000 writes."
+    )
     return seconds
 
 
@@ -293,7 +296,7 @@ def say_what_next(with_context: bool, layout: Layout) -> None:
     if shutil.which(client) is None:
         client = str(Path(sys.executable).with_name("skiffctl"))
         click.echo(
-            "\nkubectl is not installed: see https://kubernetes.io/docs/tasks/tools. skiffctl takes the same words."
+            "\nkubectl is not installed: see https://kubernetes.io/docs/tasks/tools. skiffctl takes the same commands."
         )
     example = f"create deployment hello --image={TOOLBOX_IMAGE} -- sleep 1d"
     click.echo("\nThe cluster is up. Try:")

@@ -13,20 +13,20 @@ from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import preflight, storage, systemd
 from skiff.cluster.membership import etcd_exposure, identity, versions
 from skiff.cluster.phases import post_start, startup
-from skiff.cluster.phases.upgrade import RefusedError, Upgrade
+from skiff.cluster.phases.upgrade import RolledBackError, Upgrade
 from skiff.cluster.supervisor import launch
 from skiff.commands.conventions import STATE_DIR, Progress, stop
 
 
-@click.command(short_help="change the running services to this version, one by one")
+@click.command(short_help="upgrade the running components to this version, one by one")
 @STATE_DIR
 def upgrade(state_dir: Path) -> None:
-    """Change this host's running services to the version of skiff that you call, one after the other.
+    """Upgrade this host's running components to the version of skiff that you call, one after the other.
 
-    Install the new version beside the old one and run its `skiff upgrade`, on each master, then on each worker. If a
-    service does not get ready, the earlier version runs again. Pods go on meanwhile.
+    Install the new version beside the old one and run its `skiff upgrade`, on each control-plane node, then on each
+    worker. If a component does not get ready, the earlier version runs again. Pods continue meanwhile.
     """
-    preflight.need_root("services belong to root")
+    preflight.need_root("upgrading needs root")
     clock, layout = SystemClock(), Layout.of(state_dir)
     progress = Progress(clock)
     try:
@@ -39,7 +39,7 @@ def upgrade(state_dir: Path) -> None:
             startup.record_node(layout)
             storage.accept(layout)
             asyncio.run(change(wanted, layout, clock, progress))
-    except RefusedError as error:
+    except RolledBackError as error:
         # The earlier version restores its objects and files, which this version may have changed.
         again = ("-m", "skiff", "up", "--no-kubeconfig", "--no-wait", f"--state-dir={layout.state}")
         subprocess.run([str(error), *again], cwd="/", stdout=subprocess.DEVNULL, check=False)
@@ -49,24 +49,24 @@ def upgrade(state_dir: Path) -> None:
     progress.say("this host runs this version")
 
 
-async def change(wanted: ClusterSettings, layout: Layout, clock: Clock, progress: Progress) -> None:
+async def change(node: ClusterSettings, layout: Layout, clock: Clock, progress: Progress) -> None:
     """Raises SettingsError."""
-    if wanted.role == "worker":
-        await versions.check_masters(wanted, layout)
-    planned = plan.processes(wanted, layout)
+    if node.role == "worker":
+        await versions.check_control_plane(node, layout)
+    planned = plan.processes(node, layout)
     changing = Upgrade(planned, layout, clock, progress.say)
-    await startup.prepare(wanted, layout, clock, progress.say)
+    await startup.prepare(node, layout, clock, progress.say)
 
     async def after(name: str) -> None:
-        if name == "apiserver":  # the services that follow may need rights that they did not need before
+        if name == "apiserver":  # the components that follow may need permissions that they did not need before
             ready = asyncio.Event()
             ready.set()
-            await post_start.write_first_objects(wanted, layout, ready, progress.say)
+            await post_start.write_bootstrap_objects(node, layout, ready, progress.say)
 
     await changing.run(after)
     if systemd.is_installed(layout):
         systemd.install(layout)
-    if wanted.role == "control-plane":
-        await post_start.note_version(wanted, layout)
-    await identity.record(wanted, layout)
+    if node.role == "control-plane":
+        await post_start.record_version(node, layout)
+    await identity.record(node, layout)
     await etcd_exposure.migrate(layout, clock, progress.say)

@@ -21,7 +21,7 @@ def test_status_names_every_service_and_the_next_certificate_to_end(cluster: Clu
         "kube_proxy",
         "cluster_dns",
     ]
-    assert "The first certificate to end is" in shown
+    assert "The first certificate to expire is" in shown
 
 
 def started_again(cluster: Cluster, before: dict[str, int]) -> set[str]:

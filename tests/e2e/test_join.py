@@ -137,10 +137,10 @@ def node_is_ready(kubectl: Kubectl, name: str) -> bool:
 @pytest.mark.parametrize(
     ("flags", "sentence"),
     [
-        ({"--ca-hash": "sha256:" + "0" * 64}, "another cluster answers there"),
+        ({"--ca-hash": "sha256:" + "0" * 64}, "another cluster responds there"),
         ({"--token": "aaaaaa.0123456789abcdef"}, "it is wrong or has expired"),
         ({"--token": "short"}, "not of the form abcdef.0123456789abcdef"),
-        ({"--server": "https://10.89.77.1:1"}, "no apiserver answers at https://10.89.77.1:1"),
+        ({"--server": "https://10.89.77.1:1"}, "no apiserver responds at https://10.89.77.1:1"),
         ({"--server": "ftp://10.89.77.1"}, "not of the form https://HOST:PORT"),
         ({"--node-name": "e2e"}, "a node e2e is in this cluster and Ready"),
         ({"--extra-config": "kubelet.max-podss=3"}, "unknown flag; did you mean --max-pods?"),

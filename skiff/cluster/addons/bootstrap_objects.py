@@ -1,4 +1,4 @@
-"""Writes a cluster's first objects, and waits for what its first user needs."""
+"""Writes a cluster's bootstrap objects, and waits for what its first user needs."""
 
 import json
 from typing import Any
@@ -22,7 +22,7 @@ PAUSE_SECONDS = 0.2
 
 async def merge(client: RestClient, path: str, change: dict[str, Any]) -> None:
     """Sends a JSON merge patch (RFC 7386) if it changes anything: after a start, webhooks may refuse changes until
-    their pods run. Begins again if the connection ends without an answer, since the client may have left a busy
+    their pods run. Begins again if the connection ends without a response, since the client may have left a busy
     apiserver. So `change` must do no harm when it is applied twice.
 
     Raises StatusError, TransportError.
@@ -141,7 +141,7 @@ async def wait_for_node(client: RestClient, name: str, clock: Clock, seconds: fl
         except StatusError as error:
             said = str(error)
         except httpx.TransportError as error:
-            said = f"the apiserver does not answer: {error}"
+            said = f"the apiserver does not respond: {error}"
         await clock.sleep(PAUSE_SECONDS)
     return said
 

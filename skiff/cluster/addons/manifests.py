@@ -1,4 +1,4 @@
-"""The first objects of a cluster: the DNS Service, roles for our own services, rules for joining, published
+"""The bootstrap objects of a cluster: the DNS Service, roles for our own components, rules for joining, published
 information, classes, and the metrics API.
 
 `skiff up` applies them each time as the admin: it creates missing objects, updates ours, and keeps what users have
@@ -22,7 +22,7 @@ BOOTSTRAPPERS = "system:bootstrappers:skiff:default-node-token"
 CLUSTER_INFO, CLUSTER_SETTINGS = "cluster-info", "skiff-settings"
 #: In the cluster's settings: `skiff up` adds the default classes only once, and each release of the Gateway API.
 CLASS_ADDED, INGRESS_CLASS_ADDED, GATEWAY_API_ADDED = "storageClassAdded", "ingressClassAdded", "gatewayApiAdded"
-#: The authority for the certificates of kubelets, schedulers and controller managers, for those who read their metrics.
+#: The CA for the certificates of kubelets, schedulers and controller managers, for those who read their metrics.
 KUBELET_SERVING_CA = "kubelet-serving-ca"
 METRICS_SERVICE = "resource-metrics"
 INGRESS_CLASSES, INGRESS_CLASS = "/apis/networking.k8s.io/v1/ingressclasses", "skiff"
@@ -48,7 +48,7 @@ def objects(settings: ClusterSettings, ca_pem: str, kubelet_ca_pem: str, server:
 
 
 def scraped(settings: ClusterSettings) -> list[tuple[str, Obj]]:
-    """Where Prometheus finds the services' metrics, for `skiff up --metrics=pods`."""
+    """Where Prometheus finds the components' metrics, for `skiff up --metrics=pods`."""
     ports = settings.ports
     return part("scraped", scheduler=ports.scheduler, controllers=ports.controller_manager, proxy=ports.proxy_metrics)
 
@@ -79,7 +79,7 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
         "classicTokens": str(settings.classic_tokens).lower(),
         "metrics": settings.metrics,
     }
-    if settings.history:  # a master without this setting keeps what another one has published
+    if settings.history:  # a control-plane node without this setting keeps what another one has published
         data["history"] = f"{settings.history:g}"
     if settings.profile:
         data["profile"] = settings.profile
@@ -87,7 +87,7 @@ def cluster_settings(settings: ClusterSettings) -> Obj:
 
 
 def storage_class(*, default: bool) -> Obj:
-    """A volume of this class is a folder on the node to which its first pod is scheduled."""
+    """A volume of this class is a directory on the node to which its first pod is scheduled."""
     annotations = {DEFAULT_CLASS: "true"} if default else {}
     metadata = {"name": "standard", "labels": LABELS, "annotations": annotations}
     return {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": metadata, **STORAGE_CLASS}

@@ -12,16 +12,16 @@ from pathlib import Path
 from component_base.hosts import authority
 from kubeclient.kubeconfig import APISERVERS
 from skiff.cluster.config import profiles
-from skiff.cluster.config.settings import ENCRYPTION, OUTSIDE_STORE, ClusterSettings, Layout
+from skiff.cluster.config.settings import ENCRYPTION, EXTERNAL_ETCD_FILES, ClusterSettings, Layout
 
-#: The authority for each signer. Serving certificates never get the one that all clients trust.
+#: The CA for each signer. Serving certificates never get the one that all clients trust.
 SIGNERS = {"kubelet-serving": "kubelet-ca", "kubelet-client": "ca", "kube-apiserver-client": "ca"}
 #: The components that need no root. The order determines their UIDs.
 UNPRIVILEGED = ("etcd", "apiserver", "controller_manager", "scheduler", "cluster_dns")
 #: Upstream's oom_score_adj for node daemons, and for node-critical pods such as kubeadm's control plane
 #: (pkg/kubelet/qos/policy.go).
 DAEMON_OOM_SCORE_ADJ, CRITICAL_OOM_SCORE_ADJ = -999, -997
-CNI_FOLDERS = (Path("/usr/lib/cni"), Path("/opt/cni/bin"))
+CNI_DIRECTORIES = (Path("/usr/lib/cni"), Path("/opt/cni/bin"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class Process:
 
     @property
     def takes_extra_flags(self) -> bool:
-        """Only our own services, which all have the same kind of flags."""
+        """Only our own components, which all have the same kind of flags."""
         return self.argv[1:2] == ("-m",)
 
 
@@ -66,7 +66,7 @@ def processes(settings: ClusterSettings, layout: Layout) -> list[Process]:
         found += [containerd(layout)] if settings.container_runtime != "docker" else []
         found += [cri_shim(settings, layout)] if settings.container_runtime != "containerd" else []
         found.append(kubelet(settings, layout))
-    # Masters without pods have it, too: webhooks and aggregated APIs are behind Services, on other nodes.
+    # Control-plane nodes without pods have it, too: webhooks and aggregated APIs are behind Services, on other nodes.
     found.append(kube_proxy(settings, layout))
     if settings.pods:
         found.append(cluster_dns(settings, layout))
@@ -129,8 +129,8 @@ def etcd(settings: ClusterSettings, layout: Layout) -> Process:
 def apiserver(settings: ClusterSettings, layout: Layout) -> Process:
     pki, ports = layout.pki, settings.ports
     etcd_servers = settings.etcd_servers or (f"unix://{layout.store_socket}", *settings.store_members)
-    store = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
-    store_ca, store_certificate, store_key = OUTSIDE_STORE if settings.etcd_certificates else store
+    etcd = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
+    store_ca, store_certificate, store_key = EXTERNAL_ETCD_FILES if settings.etcd_certificates else etcd
     flags = [
         f"--advertise-address={settings.node_ip}",
         f"--bind-address={settings.everywhere}",
@@ -204,8 +204,8 @@ def scheduler(settings: ClusterSettings, layout: Layout) -> Process:
 
 
 def _led(settings: ClusterSettings, layout: Layout, file: str, port: int) -> tuple[str, ...]:
-    """The flags of services that have a leader. There is only one of each on a host, so a restarted service takes over
-    its own Lease at once. Renewing it less often than upstream saves an idle store fsyncs.
+    """The flags of components that have a leader. There is only one of each on a host, so a restarted component takes
+    over its own Lease at once. Renewing it less often than upstream saves an idle datastore fsyncs.
     """
     kubeconfig, certificate = layout.kubeconfigs / file, _certificate(layout.pki / "kubelet-server")
     return (
@@ -238,7 +238,7 @@ def cri_shim(settings: ClusterSettings, layout: Layout) -> Process:
         f"--root={layout.shim}",
         f"--state={layout.run / 'cri-shim'}",
         f"--cni-conf-dir={layout.cni_configuration}",
-        f"--cni-bin-dir={cni_folder()}",
+        f"--cni-bin-dir={cni_directory()}",
         *([f"--registry-mirrors={mirrors}"] if mirrors else []),
         f"--kubeconfig={layout.kubeconfigs / 'kube-proxy.conf'}",
         f"--kubelet-certificate-authority={layout.pki / 'kubelet-ca.crt'}",
@@ -323,6 +323,6 @@ def cluster_dns(settings: ClusterSettings, layout: Layout) -> Process:
     return _ours("cluster_dns", flags, Probe(url=f"http://{metrics}/ready"), needs=_own_apiserver(settings))
 
 
-def cni_folder() -> Path:
-    """Debian's folder, or that of upstream's packages."""
-    return next((folder for folder in CNI_FOLDERS if (folder / "bridge").exists()), CNI_FOLDERS[0])
+def cni_directory() -> Path:
+    """Debian's directory, or that of upstream's packages."""
+    return next((directory for directory in CNI_DIRECTORIES if (directory / "bridge").exists()), CNI_DIRECTORIES[0])

@@ -33,7 +33,7 @@ def _beginning(wanted: Backups) -> str:
 
 
 def made(wanted: Backups, now: float) -> list[tuple[float, Path]]:
-    """(time, file) of each backup, the oldest first. Other files in the folder are not ours.
+    """(time, file) of each backup, the oldest first. Other files in the directory are not ours.
 
     Files of the future are left out: the clock was wrong then or is wrong now, so nobody knows how old they are.
     """

@@ -25,26 +25,26 @@ from skiff.cluster.config.schedule import DEFAULT_KEEP, DEFAULT_SECONDS, Backups
 DEFAULT_STATE = Path("/var/lib/skiff")
 #: The kernel limits unix socket paths to 107 bytes, and the longest name below `run` takes 60.
 MAX_RUN_PATH = 47
-#: Below `pki`: authority, certificate and key for a store outside the cluster.
-OUTSIDE_STORE = ("outside-etcd/ca.crt", "outside-etcd/client.crt", "outside-etcd/client.key")
+#: Below `pki`: CA, certificate and key for an external etcd.
+EXTERNAL_ETCD_FILES = ("outside-etcd/ca.crt", "outside-etcd/client.crt", "outside-etcd/client.key")
 
 #: Below `pki`: with which keys apiservers encrypt Secrets.
 ENCRYPTION = "encryption.yaml"
 
 
 class Layout:
-    """`state` survives restarts, `run` contains sockets and pid files, `logs` has one file per service."""
+    """`state` survives restarts, `run` contains sockets and pid files, `logs` has one file per component."""
 
     def __init__(self, state: Path, run: Path, logs: Path) -> None:
         self.state, self.run, self.logs = state, run, logs
-        #: Links to the pods' logs, in the folders where their collectors look. Other clusters on this host have none.
+        #: Links to the pods' logs where log collectors expect them; only for the default state directory.
         self.log_links = () if logs.is_relative_to(state) else (logs.parent / "pods", logs.parent / "containers")
         self.settings = state / "cluster.json"
         self.node_state = state / "node.json"
         self.pki = state / "pki"
         self.kubeconfigs = state / "kubeconfig"
         self.admin_kubeconfig = self.kubeconfigs / "admin.conf"
-        #: Here until services have been told of new kubeconfigs.
+        #: Here until components have been told of new kubeconfigs.
         self.renewal = self.kubeconfigs / "renewal.part"
         self.etcd = state / "etcd"
         self.kubelet = state / "kubelet"
@@ -64,7 +64,7 @@ class Layout:
         #: The root filesystems of unprivileged components, and readable copies of code that only its owner may read.
         self.sandboxes, self.code_cache = run / "sandboxes", state / "code-cache"
         self.status = run / "status.json"
-        #: For the next supervisor: the command lines of services that it is not to change, and its own.
+        #: For the next supervisor: the command lines of components that it is not to change, and its own.
         self.held_back, self.next_supervisor = run / "held-back.json", run / "next-supervisor.json"
         self.supervisor_pid = run / "supervisor.pid"
         #: Here until a restore has ended.
@@ -79,8 +79,8 @@ class Layout:
 
     @classmethod
     def of(cls, state_dir: Path) -> "Layout":
-        """For the default state folder, sockets and logs go to Linux' usual places; for others, into the state
-        folder.
+        """For the default state directory, sockets and logs go to Linux' usual places; for others, into the state
+        directory.
         """
         state = state_dir.absolute()
         if state == DEFAULT_STATE:
@@ -89,7 +89,9 @@ class Layout:
 
     @property
     def parts(self) -> tuple[Path, ...]:
-        """All files and folders of skiff. The settings are the last, so that an interrupted removal can be repeated."""
+        """All files and directories of skiff. The settings are the last, so that an interrupted removal can be
+        repeated.
+        """
         first = self.pki, self.kubeconfigs, self.etcd, self.kubelet, self.containerd_root, self.containerd_config
         others = self.cni_configuration, self.shim, self.builds, self.code_cache, self.unfinished, self.run, self.logs
         backups = self.auto_backups, self.backup_repository, self.backup_cache
@@ -165,38 +167,38 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
     node_cidr_mask: int = 24  # of IPv4
     cluster_domain: str = "cluster.local"
     ports: Ports = Ports()
-    extra_names: tuple[str, ...] = ()  # further names and addresses in the apiserver's certificate
-    etcd_servers: tuple[str, ...] = ()  # an outside store; empty: our own on this host
-    etcd_certificates: bool = False  # whether that store has certificates of its own; see `pki/external_etcd.py`
-    store_peers: Mapping[str, str] = {}  # the store's members when this host's member joined them: name -> peer URL
+    extra_names: tuple[str, ...] = ()  # additional names and addresses in the apiserver's certificate
+    etcd_servers: tuple[str, ...] = ()  # an external etcd; empty: our own on this host
+    etcd_certificates: bool = False  # whether that datastore has certificates of its own; see `pki/external_etcd.py`
+    store_peers: Mapping[str, str] = {}  # the datastore's members when this host's member joined them: name -> peer URL
     store_members: tuple[str, ...] = ()  # client URLs of those members
-    #: Whether a second control-plane node was invited. None in settings of earlier versions, until it is found out.
+    #: Whether a second control-plane node was target. None in settings of earlier versions, until it is found out.
     etcd_exposed: bool | None = None
     #: None if --profile was never given, which acts as "default".
     profile: Literal["default", "hardened"] | None = None
     container_runtime: Literal["shim", "containerd", "docker"] = "shim"
     docker_socket: str = "/run/docker.sock"
-    pods: bool = True  # whether this host is a node; a master may be none, then it needs no containers
+    pods: bool = True  # whether this host runs a kubelet and a container runtime
     node_labels: Mapping[str, str] = {}
     registry_mirrors: Mapping[str, str] = {}  # base URL asked in the place of a registry, by its host
     load_balancer_pool: tuple[str, ...] = ()  # addresses for Services of type LoadBalancer; empty: those of the nodes
     disabled_addons: tuple[str, ...] = ()  # see `skiff addons`
-    history: float = 0  # seconds of past states that the store keeps at least; 0: the apiserver's default, five minutes
+    history: float = 0  # minimum seconds of history in etcd; 0: the apiserver's default, five minutes
     classic_tokens: bool = True  # whether kube-system/default has a long-lived token and read access
     metrics: Literal["host", "pods"] = "host"  # from where those of scheduler, controller manager and proxy can be read
-    extra_config: Mapping[str, str] = {}  # further flags of services: `SERVICE.FLAG` -> value
+    extra_config: Mapping[str, str] = {}  # additional flags of components: `COMPONENT.FLAG` -> value
     backups: Backups | None = None  # made at regular times by this host
     default_backups: bool = True  # whether the default schedule applies without `backups`
     volumes_dir: str = ""  # where `standard` volumes are; empty: `Layout.default_volumes`
 
     @property
     def dns_ip(self) -> str:
-        """The tenth address of the Service range, as in kubeadm."""
+        """The tenth address of the Service CIDR, as in kubeadm."""
         return str(ranges(self.service_cidr)[0][10])
 
     @property
     def kubernetes_ip(self) -> str:
-        """The first address of the Service range, which Service default/kubernetes has."""
+        """The first address of the Service CIDR, which Service default/kubernetes has."""
         return str(ranges(self.service_cidr)[0][1])
 
     @property
@@ -215,7 +217,7 @@ class ClusterSettings(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def everywhere(self) -> str:
-        """What services listen on that others reach by any address of this host."""
+        """What components listen on that others reach by any address of this host."""
         return "::" if 6 in self.versions else "0.0.0.0"
 
     @property
@@ -295,13 +297,13 @@ def check_mirrors(mirrors: Mapping[str, str]) -> None:
             raise SettingsError(f"--registry-mirror: {given!r} is not like docker.io=https://mirror.example:5000")
 
 
-def merge(existing: ClusterSettings | None, wanted: ClusterSettings, given: frozenset[str]) -> ClusterSettings:
+def merge(existing: ClusterSettings | None, node: ClusterSettings, given: frozenset[str]) -> ClusterSettings:
     """The stored settings, changed by the flags in `given`."""
     if existing is None:
-        return validate(wanted)
+        return validate(node)
     changes = {}
     for name in given:
-        old, new = getattr(existing, name), getattr(wanted, name)
+        old, new = getattr(existing, name), getattr(node, name)
         if name in FIXED and old != new and not (name.endswith("_cidr") and new.startswith(f"{old},")):
             flag = "--" + name.replace("_", "-")
             raise SettingsError(f"{flag}: this cluster has {old}; {PURGE} must come first to make one with {new}")

@@ -121,7 +121,7 @@ def read(path: Path) -> dict[str, Any] | None:
 
 
 def write(path: Path, content: dict[str, Any]) -> None:
-    """Writes atomically with mode 0600: the file has keys, perhaps of other clusters. It gets its folder's owner."""
+    """Writes atomically with mode 0600: the file has keys, perhaps of other clusters. It gets its directory's owner."""
     from apimachinery.schema.yaml_body import Dumper  # slow to import, and most commands only read
 
     path = path.resolve()  # a link stays
@@ -129,10 +129,10 @@ def write(path: Path, content: dict[str, Any]) -> None:
     owner = found.stat()
     path.parent.mkdir(parents=True, exist_ok=True, mode=0o750)
     part = path.with_name(path.name + ".skiff-part")
-    part.unlink(missing_ok=True)  # it may be a link to somewhere else, in a folder where others write
+    part.unlink(missing_ok=True)  # it may be a link to somewhere else, in a directory where others write
     with os.fdopen(os.open(part, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "w") as file:
         yaml.dump(content, file, Dumper, sort_keys=False)
     if os.geteuid() == 0:  # others may not, and under sudo the file is the calling user's
-        for made in (part, *(folder for folder in path.parents if found in folder.parents)):
+        for made in (part, *(directory for directory in path.parents if found in directory.parents)):
             os.chown(made, owner.st_uid, owner.st_gid, follow_symlinks=False)
     part.replace(path)

@@ -1,4 +1,4 @@
-"""Files a node needs before its services start: folders with the right modes, containerd's configuration."""
+"""Files a node needs before its components start: directories with the right modes, containerd's configuration."""
 
 import contextlib
 import shutil
@@ -7,7 +7,7 @@ from cri_shim.entry import containerd_config
 from skiff.cluster.config import plan
 from skiff.cluster.config.settings import DEFAULT_STATE, MAX_RUN_PATH, ClusterSettings, Layout, SettingsError
 
-#: Free disk space without which the store and the logs cannot begin.
+#: Free disk space without which the datastore and the logs cannot begin.
 LEAST_BYTES = 16 << 20
 
 
@@ -19,7 +19,7 @@ def check_path(layout: Layout) -> None:
 def prepare(settings: ClusterSettings, layout: Layout) -> None:
     """Raises SettingsError if a path cannot be used."""
     check_path(layout)
-    for folder, mode in (
+    for directory, mode in (
         (layout.state, 0o711),
         (layout.run, 0o711),
         (layout.logs, 0o750),
@@ -30,30 +30,30 @@ def prepare(settings: ClusterSettings, layout: Layout) -> None:
         (layout.kubelet, 0o755),
     ):
         try:
-            folder.mkdir(parents=True, exist_ok=True)
-            folder.chmod(mode)
+            directory.mkdir(parents=True, exist_ok=True)
+            directory.chmod(mode)
         except OSError as error:
-            raise SettingsError(f"{folder} cannot be made: {error.strerror}") from error
+            raise SettingsError(f"{directory} cannot be made: {error.strerror}") from error
     for link in layout.log_links:
         (layout.logs / link.name).mkdir(exist_ok=True)
-        with contextlib.suppress(OSError):  # it is there, or another kubelet has a folder of its own
+        with contextlib.suppress(OSError):  # it is there, or another kubelet has a directory of its own
             link.symlink_to(f"{layout.logs.name}/{link.name}")
     if shutil.disk_usage(layout.state).free < LEAST_BYTES:
-        raise SettingsError(f"the disk of {layout.state} is full, so no service could start; free some space there")
+        raise SettingsError(f"the disk of {layout.state} is full, so no component could start; free some space there")
     text = containerd_config(
         root=str(layout.containerd_root),
         state=str(layout.containerd_state),
         socket=str(layout.containerd_socket),
         cri_plugin=settings.container_runtime == "containerd",
-        cni_bin_dir=str(plan.cni_folder()),
+        cni_bin_dir=str(plan.cni_directory()),
         cni_conf_dir=str(layout.cni_configuration),
     )
     layout.containerd_config.write_text(text)
 
 
 def are_left(layout: Layout) -> bool:
-    """Whether the folder has files of skiff without its settings, as after an interrupted removal. In a folder of the
-    user's choice, names like `log` or `etcd` may be anybody's.
+    """Whether the directory has files of skiff without its settings, as after an interrupted removal. In a directory of
+    the user's choice, names like `log` or `etcd` may be anybody's.
     """
     certain = (layout.shim, layout.containerd_config, layout.unfinished, layout.node_state)
     return any(part.exists() for part in (layout.parts if layout.state == DEFAULT_STATE else certain))

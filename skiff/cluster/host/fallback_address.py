@@ -20,12 +20,12 @@ log = logging.getLogger(__name__)
 
 #: Marks an address that is kept.
 LABEL = "lo:kept"
-LOOK_SECONDS = 5.0
+POLL_SECONDS = 5.0
 ARP_IGNORE = Path("/proc/sys/net/ipv4/conf/all/arp_ignore")
 
 
 async def keep(addresses: Sequence[str], clock: Clock, move: Callable[[], Awaitable[object]] | None = None) -> None:
-    """For ever, or until the host does not let it. `move` is called when the host has had another address for some
+    """Forever, or until the host does not let it. `move` is called when the host has had another address for some
     seconds. IPv6 addresses are left alone.
     """
     address, other = next((one for one in addresses if ":" not in one), ""), ""
@@ -40,7 +40,7 @@ async def keep(addresses: Sequence[str], clock: Clock, move: Callable[[], Awaita
             before, other = other, outward_address() if may_be_kept else ""
             if other and other == before and move is not None:
                 await move()
-        await clock.sleep(LOOK_SECONDS)
+        await clock.sleep(POLL_SECONDS)
 
 
 def settle(address: str = "") -> bool:

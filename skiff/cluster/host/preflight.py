@@ -14,7 +14,7 @@ import msgspec
 
 from component_base.hosts import has_address, outward_address
 from kubelet.entry import BRIDGE
-from skiff.cluster.config.plan import CNI_FOLDERS
+from skiff.cluster.config.plan import CNI_DIRECTORIES
 from skiff.cluster.config.settings import ClusterSettings, SettingsError
 from skiff.cluster.host import fallback_address, runc_advisories
 
@@ -48,7 +48,7 @@ class Finding:
 
 def _needed(pods: bool) -> dict[str, str | None]:
     """Where each tool is; None if it is missing."""
-    plugins = next((str(folder) for folder in CNI_FOLDERS if (folder / "bridge").exists()), None)
+    plugins = next((str(directory) for directory in CNI_DIRECTORIES if (directory / "bridge").exists()), None)
     tools = [tool for tool in TOOLS if pods or tool not in CONTAINER_TOOLS]
     return {tool: plugins if tool == "CNI plugins" else shutil.which(tool) for tool in tools}
 
@@ -63,16 +63,16 @@ def need_tools(pods: bool) -> None:
         )
 
 
-def located(wanted: ClusterSettings, given: str = "") -> ClusterSettings:
+def located(node: ClusterSettings, given: str = "") -> ClusterSettings:
     """The settings with an address of this host for each IP family of the cluster: one of those `given`, otherwise the
     earlier one, otherwise the one towards the outside. Without a network, the earlier one stays. Not for event loops.
     Raises SettingsError.
     """
     left, found = [one.strip() for one in given.split(",") if one.strip()], []
-    for version in wanted.versions:
+    for version in node.versions:
         named = next((one for one in left if (":" in one) == (version == 6)), "")
         left = [one for one in left if one != named]
-        earlier = next((one for one in wanted.node_ips if (":" in one) == (version == 6)), "")
+        earlier = next((one for one in node.node_ips if (":" in one) == (version == 6)), "")
         is_here = has_address(earlier) and not fallback_address.is_kept(earlier)
         address = named or ("" if is_here else primary_ip(version, INNER_DEVICES)) or earlier or primary_ip(version)
         if not address:
@@ -81,8 +81,8 @@ def located(wanted: ClusterSettings, given: str = "") -> ClusterSettings:
             raise SettingsError(f"--node-ip: this host has no address {address}; `ip address` shows those that it has")
         found.append(str(ipaddress.ip_address(address)))
     if left:
-        raise SettingsError(f"--node-ip: {left[0]} fits none of the pods' ranges {wanted.pod_cidr} (--pod-cidr)")
-    return msgspec.structs.replace(wanted, node_ip=found[0], second_ip="".join(found[1:]))
+        raise SettingsError(f"--node-ip: {left[0]} fits none of the pods' ranges {node.pod_cidr} (--pod-cidr)")
+    return msgspec.structs.replace(node, node_ip=found[0], second_ip="".join(found[1:]))
 
 
 def has_ipv6() -> bool:
@@ -134,7 +134,7 @@ def need_root(why: str) -> None:
 
 
 def program() -> str:
-    """How to call this program, from any folder."""
+    """How to call this program, from any directory."""
     name = sys.argv[0]
     if name.endswith("__main__.py"):
         return f"{sys.executable} -m skiff"
@@ -157,7 +157,7 @@ def inspect_host(pods: bool = True) -> list[Finding]:
         said = f"{version}, without {lacking}: the kernel or its command line withholds them"
         advice = "on a Raspberry Pi, add `cgroup_enable=memory` to the line in /boot/firmware/cmdline.txt, and boot"
     elif pods and version == "v1":
-        said = "v1: a container that runs out of memory may lose one process, and go on without it"
+        said = "v1: a container that runs out of memory may lose one process, and continue without it"
         advice = "boot with `systemd.unified_cgroup_hierarchy=1`"
     found.append(Finding("cgroups", said == version, said, advice, fatal=bool(lacking)))
     # Limits that cause confusing errors when they are exhausted, such as `too many open files` from inotify.

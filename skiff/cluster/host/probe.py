@@ -13,7 +13,7 @@ TIMEOUT_SECONDS = 10.0  # a busy small host needs seconds for a handshake
 
 
 class Prober:
-    """Reads certificates anew for each probe, since they are renewed and rotated while the supervisor runs."""
+    """Reads certificates again for each probe, since they are renewed and rotated while the supervisor runs."""
 
     async def is_ready(self, probe: Probe) -> bool:
         try:

@@ -1,5 +1,5 @@
-"""Makes the kubelet's folder a shared mount. Storage drivers run in pods, and what they mount there for other pods must
-reach the host.
+"""Makes the kubelet's directory a shared mount. Storage drivers run in pods, and what they mount there for other pods
+must reach the host.
 
 Hosts with systemd share all their mounts already; others, and containers, often do not.
 """
@@ -16,12 +16,12 @@ from skiff.cluster.host import record
 log = logging.getLogger(__name__)
 
 
-def commands(folder: Path, mountinfo: str) -> list[list[str]]:
-    """None if nothing has to be done, or if mounts below the folder would be hidden: then a later start does it."""
-    _, options = mount_table.mount_of(str(folder), mountinfo)
-    if any(option.startswith("shared:") for option in options) or mount_table.points_below(str(folder), mountinfo):
+def commands(directory: Path, mountinfo: str) -> list[list[str]]:
+    """None if nothing has to be done, or if mounts below the directory would be hidden: then a later start does it."""
+    _, options = mount_table.mount_of(str(directory), mountinfo)
+    if any(option.startswith("shared:") for option in options) or mount_table.points_below(str(directory), mountinfo):
         return []
-    return [["mount", "--bind", str(folder), str(folder)], ["mount", "--make-rshared", str(folder)]]
+    return [["mount", "--bind", str(directory), str(directory)], ["mount", "--make-rshared", str(directory)]]
 
 
 def share(layout: Layout) -> None:

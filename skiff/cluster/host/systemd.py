@@ -43,53 +43,53 @@ def _quoted(path: Path | str, *, in_command: bool = True) -> str:
     return f'"{written}"' if " " in written else written
 
 
-def is_installed(layout: Layout, folder: Path = FOLDER) -> bool:
+def is_installed(layout: Layout, directory: Path = FOLDER) -> bool:
     """Whether there is a unit that starts this cluster."""
     try:
-        return f"--state-dir={_quoted(layout.state)}\n" in (folder / UNIT).read_text()
+        return f"--state-dir={_quoted(layout.state)}\n" in (directory / UNIT).read_text()
     except (OSError, SettingsError):
         return False
 
 
-def install(layout: Layout, folder: Path = FOLDER) -> None:
+def install(layout: Layout, directory: Path = FOLDER) -> None:
     """Writes the unit and enables it. Raises SettingsError, OSError."""
-    unit = folder / UNIT
-    if unit.exists() and not is_installed(layout, folder):
+    unit = directory / UNIT
+    if unit.exists() and not is_installed(layout, directory):
         raise SettingsError(f"{unit} starts another cluster; `skiff uninstall` with its --state-dir removes it")
     write_file(unit, text(layout).encode(), 0o644)
-    if folder == FOLDER:
+    if directory == FOLDER:
         _systemctl("enable", UNIT)
         if systemd_runs():
             _systemctl("daemon-reload")
 
 
-def refresh(layout: Layout, folder: Path = FOLDER) -> bool:
+def refresh(layout: Layout, directory: Path = FOLDER) -> bool:
     """Updates an installed unit for a new template, other disks or a moved installation. Returns whether it changed.
 
     A unit that runs another existing installation is left to `skiff upgrade`. A disabled unit stays disabled.
     """
-    if not is_installed(layout, folder):
+    if not is_installed(layout, directory):
         return False
-    found = re.search(r'^ExecStart="?(.*?)"? -m skiff ', (folder / UNIT).read_text(), re.MULTILINE)
+    found = re.search(r'^ExecStart="?(.*?)"? -m skiff ', (directory / UNIT).read_text(), re.MULTILINE)
     python = Path(found[1].replace("%%", "%").replace("$$", "$")) if found else None
     if python is None or (python.exists() and python.parent != Path(sys.executable).parent):
         return False
     changed = write_file(
-        folder / UNIT, text(layout, str(python) if python.exists() else sys.executable).encode(), 0o644
+        directory / UNIT, text(layout, str(python) if python.exists() else sys.executable).encode(), 0o644
     )
-    if changed and folder == FOLDER and systemd_runs():
+    if changed and directory == FOLDER and systemd_runs():
         _systemctl("daemon-reload")
     return changed
 
 
-def uninstall(layout: Layout, folder: Path = FOLDER) -> bool:
-    """Disables and removes the unit; running services continue. False if there is no unit of this cluster."""
-    if not is_installed(layout, folder):
+def uninstall(layout: Layout, directory: Path = FOLDER) -> bool:
+    """Disables and removes the unit; running components continue. False if there is no unit of this cluster."""
+    if not is_installed(layout, directory):
         return False
-    if folder == FOLDER:
+    if directory == FOLDER:
         _systemctl("disable", UNIT)
-    (folder / UNIT).unlink()
-    if folder == FOLDER and systemd_runs():
+    (directory / UNIT).unlink()
+    if directory == FOLDER and systemd_runs():
         _systemctl("daemon-reload")
     return True
 
@@ -124,7 +124,7 @@ def _query(*words: str) -> str:
 
 
 def start(*, wait: bool) -> None:
-    """With `wait` it returns when all services are ready. Raises SettingsError."""
+    """With `wait` it returns when all components are ready. Raises SettingsError."""
     _systemctl("reset-failed", UNIT, check=False)
     _systemctl("start", *([] if wait else ["--no-block"]), UNIT)
 

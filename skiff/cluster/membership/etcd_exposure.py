@@ -59,6 +59,6 @@ async def _restart(layout: Layout, clock: Clock) -> None:
                     break
             # The status of the apiserver does not say whether it has reconnected.
             while not await Prober().is_ready(plan.apiserver(settings.of(layout), layout).probe):
-                await clock.sleep(launch.LOOK_SECONDS)
+                await clock.sleep(launch.POLL_SECONDS)
     except TimeoutError:
         raise SettingsError(f"the datastore has not restarted; {launch.end_of_log(layout, 'etcd')}") from None

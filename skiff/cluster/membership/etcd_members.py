@@ -1,4 +1,5 @@
-"""Adds this host's member to the cluster's own store when a master joins, and removes it when the master leaves.
+"""Adds this host's member to the cluster's own datastore when a control-plane node joins, and removes it when the
+control-plane node leaves.
 
 A new member first learns: it receives all data and has no vote. The others do not wait for it, so a join that fails
 half-way does not endanger the cluster. It gets its vote when it has caught up.
@@ -35,7 +36,9 @@ def peer_url(settings: ClusterSettings) -> str:
 
 
 def known_urls(settings: ClusterSettings, layout: Layout) -> tuple[str, ...]:
-    """Our own member's, then those of masters that joined before and after us: each has an apiserver and a member."""
+    """Our own member's, then those of control-plane nodes that joined before and after us: each has an apiserver and a
+    member.
+    """
     hosts = [urlsplit(url).hostname for url in listed(layout.kubeconfigs / APISERVERS)]
     later = [f"https://{authority(host, settings.ports.etcd_client)}" for host in hosts if host]
     return tuple(dict.fromkeys([client_url(settings), *settings.store_members, *later]))
@@ -52,25 +55,28 @@ def client(layout: Layout, endpoints: tuple[str, ...]) -> EtcdClient:
     return EtcdClient(endpoints, ClientTls(pki / "etcd" / "ca.crt", *pair), timeout=CALL_SECONDS)
 
 
-async def enrol(settings: ClusterSettings, layout: Layout, endpoints: tuple[str, ...], clock: Clock) -> ClusterSettings:
+async def add_learner(
+    settings: ClusterSettings, layout: Layout, endpoints: tuple[str, ...], clock: Clock
+) -> ClusterSettings:
     """Adds this host as a learner, after `remove_previous`. Returns the settings that start it.
 
-    Masters that join at the same time wait for each other: a store has one learner. A join that was cut off may be done
-    again. Raises SettingsError.
+    Control-plane nodes that join at the same time wait for each other: a datastore has one learner. A join that was cut
+    off may be done again. Raises SettingsError.
     """
     own = peer_url(settings)
     try:
-        async with client(layout, _others(settings, endpoints)) as store:
-            if any(one.name == settings.node_name and own not in one.peer_urls for one in await store.members()):
+        async with client(layout, _others(settings, endpoints)) as etcd:
+            if any(one.name == settings.node_name and own not in one.peer_urls for one in await etcd.members()):
                 raise SettingsError(
-                    f"--node-name: another master is called {settings.node_name}; give this host another name, or run "
-                    f"`skiff node remove {settings.node_name}` on a master if that one is lost"
+                    f"--node-name: another control-plane node is called {settings.node_name}; "
+                    "give this host another name, or run "
+                    f"`skiff node remove {settings.node_name}` on a control-plane node if that one is lost"
                 )
-            await _add(store, own, clock)
-            others = [one for one in await store.members() if own not in one.peer_urls]
+            await _add(etcd, own, clock)
+            others = [one for one in await etcd.members() if own not in one.peer_urls]
     except RpcError as error:
         raise SettingsError(
-            f"the store at {', '.join(endpoints)} does not take a further member: {_why(error)}"
+            f"the datastore at {', '.join(endpoints)} does not take an additional member: {_why(error)}"
         ) from error
     return msgspec.structs.replace(
         settings,
@@ -134,15 +140,15 @@ async def remove_previous(
             await clock.sleep(PAUSE_SECONDS)
 
 
-async def _add(store: EtcdClient, own: str, clock: Clock) -> None:
-    """Tells the store to expect a new member at `own`."""
+async def _add(etcd: EtcdClient, own: str, clock: Clock) -> None:
+    """Tells the datastore to expect a new member at `own`."""
     end = clock.monotonic() + TURN_SECONDS
     while True:
         try:
             # One that has just got its vote may not have told its name yet, by which we start beside it.
-            if not all(one.name for one in await store.members()):
+            if not all(one.name for one in await etcd.members()):
                 raise RpcError(Code.FAILED_PRECONDITION, TOO_MANY)
-            await store.add_learner([own])
+            await etcd.add_learner([own])
             return
         except RpcError as error:
             if TOO_MANY not in error.message or clock.monotonic() >= end:
@@ -152,9 +158,9 @@ async def _add(store: EtcdClient, own: str, clock: Clock) -> None:
 
 def _why(error: RpcError) -> str:
     if TOO_MANY in error.message:
-        return "another master has not finished joining; `skiff status` shows which, `skiff node remove` forgets it"
+        return "another node has not finished joining; `skiff status` shows which, `skiff node remove` removes it"
     if UNHEALTHY in error.message:
-        return "too few of its members answer; `skiff status` on a master shows which"
+        return "too few of its members respond; `skiff status` on a control-plane node shows which"
     return error.message
 
 
@@ -170,49 +176,51 @@ async def promote(settings: ClusterSettings, layout: Layout, clock: Clock) -> No
                 await others.promote(status.header.member_id)
             except RpcError as error:
                 if error.code not in PASSING:
-                    raise SettingsError(f"this host's member of the store gets no vote: {error.message}") from error
+                    raise SettingsError(f"this host's etcd learner cannot be promoted: {error.message}") from error
             await clock.sleep(PAUSE_SECONDS)
 
 
 async def move(earlier: ClusterSettings, settings: ClusterSettings, layout: Layout) -> bool:
     """Tells the other members this host's new address, before our own member starts. Returns whether they know it; if
-    they do not answer, they may have moved, too. Then the members look for each other
+    they do not respond, they may have moved, too. Then the members look for each other
     (`supervisor/control_plane_discovery.py`).
 
-    A cluster with one member changes its own entry once it runs (`tell_address`).
+    A cluster with one member changes its own entry once it runs (`update_peer_url`).
     """
     here = {earlier.node_ip, settings.node_ip}
     others = tuple(url for url in known_urls(earlier, layout) if urlsplit(url).hostname not in here)
     if not others:
         return True
     try:
-        async with client(layout, others) as store:
-            mine = next((one for one in await store.members() if peer_url(earlier) in one.peer_urls), None)
+        async with client(layout, others) as etcd:
+            mine = next((one for one in await etcd.members() if peer_url(earlier) in one.peer_urls), None)
             if mine is not None:
-                await store.update_member(mine.id, [peer_url(settings)])
+                await etcd.update_member(mine.id, [peer_url(settings)])
             return True
     except RpcError:
         return False
 
 
-async def tell_address(settings: ClusterSettings, layout: Layout) -> None:
-    """The store may still name this host's old address; masters that join would look there."""
+async def update_peer_url(settings: ClusterSettings, layout: Layout) -> None:
+    """The datastore may still name this host's old address; control-plane nodes that join would look there."""
     try:
-        async with client(layout, (client_url(settings),)) as store:
-            known = await store.members()
+        async with client(layout, (client_url(settings),)) as etcd:
+            known = await etcd.members()
             mine = next((one for one in known if one.name == settings.node_name or len(known) == 1), None)
             if mine is not None and peer_url(settings) not in mine.peer_urls:
-                await store.update_member(mine.id, [peer_url(settings)])
+                await etcd.update_member(mine.id, [peer_url(settings)])
     except RpcError as error:
-        raise SettingsError(f"the store does not take this host's address: {error.message}; run this again") from error
+        raise SettingsError(
+            f"the datastore does not take this host's address: {error.message}; run this again"
+        ) from error
 
 
-class StillThereError(Exception):
-    """The member cannot be removed as lost, since it answers."""
+class MemberAliveError(Exception):
+    """The member cannot be removed as lost, since it responds."""
 
 
-async def is_silent(layout: Layout, client_urls: tuple[str, ...], seconds: float) -> bool:
-    """Whether the member there does not answer for so long, or has never started and has no addresses."""
+async def is_unreachable(layout: Layout, client_urls: tuple[str, ...], seconds: float) -> bool:
+    """Whether the member there does not respond for so long, or has never started and has no addresses."""
     if not client_urls:
         return True
     try:
@@ -225,24 +233,24 @@ async def is_silent(layout: Layout, client_urls: tuple[str, ...], seconds: float
 
 
 async def forget(settings: ClusterSettings, layout: Layout, name: str, force: bool = False) -> bool:
-    """Remove the member called `name`; False where there is none. Raises RpcError and StillThereError."""
-    async with client(layout, known_urls(settings, layout)) as store:
+    """Remove the member called `name`; False where there is none. Raises RpcError and MemberAliveError."""
+    async with client(layout, known_urls(settings, layout)) as etcd:
         # One that has never started has no name, so its address stands for it.
-        known = {one.name or urlsplit(one.peer_urls[0]).hostname: one for one in await store.members()}
+        known = {one.name or urlsplit(one.peer_urls[0]).hostname: one for one in await etcd.members()}
         if (lost := known.get(name)) is None:
             return False
-        if not force and not await is_silent(layout, lost.client_urls, CALL_SECONDS):
-            raise StillThereError
-        await store.remove_member(lost.id)
+        if not force and not await is_unreachable(layout, lost.client_urls, CALL_SECONDS):
+            raise MemberAliveError
+        await etcd.remove_member(lost.id)
         return True
 
 
 async def leave(settings: ClusterSettings, layout: Layout) -> bool:
-    """Take this host's member out. False where it is the only one: then the store ends with it. Raises RpcError."""
-    async with client(layout, known_urls(settings, layout)) as store:
-        known = await store.members()
+    """Take this host's member out. False where it is the only one: then the datastore ends with it. Raises RpcError."""
+    async with client(layout, known_urls(settings, layout)) as etcd:
+        known = await etcd.members()
         mine = next((one for one in known if peer_url(settings) in one.peer_urls), None)
         if mine is None or len(known) == 1:
             return False
-        await store.remove_member(mine.id)
+        await etcd.remove_member(mine.id)
         return True

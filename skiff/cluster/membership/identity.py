@@ -14,7 +14,7 @@ from kubeclient.rest import RestClient
 from skiff.cluster.addons.bootstrap_objects import merge
 from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
 from skiff.cluster.config import node_state
-from skiff.cluster.config.settings import OUTSIDE_STORE, ClusterSettings, Layout, SettingsError
+from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import storage
 from skiff.cluster.membership import etcd_members
 
@@ -104,7 +104,7 @@ async def check_external_etcd(node: ClusterSettings, layout: Layout, clock: Cloc
     if not node_state.load(layout).cluster_id:
         return
     own = ("etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key")
-    ca, certificate, key = (layout.pki / name for name in (OUTSIDE_STORE if node.etcd_certificates else own))
+    ca, certificate, key = (layout.pki / name for name in (EXTERNAL_ETCD_FILES if node.etcd_certificates else own))
     tls = ClientTls(ca, certificate, key) if node.etcd_servers[0].startswith("https:") else None
     prefix = node.extra_config.get("apiserver.etcd-prefix", "registry").strip("/")
     where, deadline = ", ".join(node.etcd_servers), clock.monotonic() + EXTERNAL_TIMEOUT_SECONDS

@@ -1,4 +1,4 @@
-"""Finds the leaders: one scheduler and one controller manager work while the others wait, and one store member orders
+"""Finds the leaders: one scheduler and one controller manager work while the others wait, and one etcd member orders
 all writes.
 """
 
@@ -30,9 +30,9 @@ class Leader:
 
 
 async def find(settings: ClusterSettings, layout: Layout) -> list[Leader]:
-    """Only on a master. A service that does not answer within SECONDS is shown as unknown."""
-    store = [] if settings.etcd_servers else [_of_store(settings, layout)]
-    return list(await asyncio.gather(*store, *(_of_lease(layout, service) for service in LEASES)))
+    """Only on a control-plane node. A component that does not respond within SECONDS is shown as unknown."""
+    etcd = [] if settings.etcd_servers else [_of_store(settings, layout)]
+    return list(await asyncio.gather(*etcd, *(_of_lease(layout, service) for service in LEASES)))
 
 
 async def _of_lease(layout: Layout, service: str) -> Leader:
@@ -45,26 +45,28 @@ async def _of_lease(layout: Layout, service: str) -> Leader:
             lease = await client.get(path)
         return Leader(service, lease["spec"].get("holderIdentity") or "nobody")
     except (KubeConfigError, StatusError, httpx.TransportError, TimeoutError) as error:
-        return Leader(service, UNKNOWN, str(error) or "no apiserver answers")
+        return Leader(service, UNKNOWN, str(error) or "no apiserver responds")
 
 
 async def _of_store(settings: ClusterSettings, layout: Layout) -> Leader:
     try:
-        async with etcd_members.client(layout, etcd_members.known_urls(settings, layout)) as store:
+        async with etcd_members.client(layout, etcd_members.known_urls(settings, layout)) as etcd:
             async with asyncio.timeout(SECONDS):
-                known, status = await store.members(), await store.status()
+                known, status = await etcd.members(), await etcd.status()
     except (RpcError, TimeoutError) as error:
-        return Leader("etcd", UNKNOWN, str(error) or "too few members answer")
-    silent = await asyncio.gather(*(etcd_members.is_silent(layout, member.client_urls, SECONDS) for member in known))
+        return Leader("etcd", UNKNOWN, str(error) or "too few members respond")
+    silent = await asyncio.gather(
+        *(etcd_members.is_unreachable(layout, member.client_urls, SECONDS) for member in known)
+    )
     names = {member.id: member.name or member.peer_urls[0] for member in known}
     away = [names[member.id] for member, is_away in zip(known, silent, strict=True) if is_away]
-    return Leader("etcd", names.get(status.leader, UNKNOWN), remark_on_store(len(known), away, status.errors))
+    return Leader("etcd", names.get(status.leader, UNKNOWN), etcd_remark(len(known), away, status.errors))
 
 
-def remark_on_store(members: int, away: Sequence[str], alarms: Sequence[str]) -> str:
+def etcd_remark(members: int, away: Sequence[str], alarms: Sequence[str]) -> str:
     remarks = [f"members: {members}"]
     if away:
-        remarks.append(f"no answer from {', '.join(away)}")
+        remarks.append(f"no response from {', '.join(away)}")
     if any("NOSPACE" in alarm for alarm in alarms):
         remarks.append("full: delete what is not needed, then it takes writes again within five minutes")
     return "; ".join(remarks)

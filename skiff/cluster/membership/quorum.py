@@ -1,7 +1,7 @@
-"""Continues with one master after most of them are lost for good, so that the store has no majority.
+"""Continues with one control-plane node after most of them are lost permanently, so that the datastore has no quorum.
 
-Writes that this master had not received are lost. The other masters must not return with their old data, since they
-would form a second cluster.
+Writes that this control-plane node had not received are lost. The other control-plane nodes must not return with their
+old data, since they would form a second cluster.
 """
 
 import asyncio
@@ -22,42 +22,45 @@ READY_SECONDS = 60.0
 ANSWER_SECONDS = 5.0
 
 
-async def go_on_alone(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
+async def force_new_cluster(node: ClusterSettings, layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
     """Raises SettingsError."""
-    if wanted.etcd_servers:
-        raise SettingsError("the store is outside the cluster: start one of its members with --force-new-cluster")
+    if node.etcd_servers:
+        raise SettingsError("the datastore is outside the cluster: start one of its members with --force-new-cluster")
     storage.check(layout)
-    await _check_others(wanted, layout)
-    alone = msgspec.structs.replace(wanted, store_peers={}, store_members=())
+    await _check_others(node, layout)
+    alone = msgspec.structs.replace(node, store_peers={}, store_members=())
     settings.save(layout.settings, alone)
     etcd = next(each for each in plan.processes(alone, layout) if each.name == "etcd")
     status.note(layout.held_back, {"etcd": (*etcd.argv, "--force-new-cluster")})
     try:
         await launch.replace_supervisor(layout, clock)
         await _await_leader(alone, layout, clock)
-    finally:  # With the flag, each later start of the store would throw out the masters that have joined since.
+    finally:  # With the flag, each later start of etcd would remove the members that have joined since.
         status.note(layout.held_back, {})
         await launch.replace_supervisor(layout, clock)
     await _await_leader(alone, layout, clock)
-    say("the store goes on with this master alone")
+    say("the datastore continues with this control-plane node alone")
 
 
-async def _check_others(wanted: ClusterSettings, layout: Layout) -> None:
-    urls = [url for url in etcd_members.known_urls(wanted, layout) if urlsplit(url).hostname != wanted.node_ip]
-    silent = await asyncio.gather(*(etcd_members.is_silent(layout, (url,), ANSWER_SECONDS) for url in urls))
-    if there := [str(urlsplit(url).hostname) for url, is_silent in zip(urls, silent, strict=True) if not is_silent]:
+async def _check_others(node: ClusterSettings, layout: Layout) -> None:
+    urls = [url for url in etcd_members.known_urls(node, layout) if urlsplit(url).hostname != node.node_ip]
+    silent = await asyncio.gather(*(etcd_members.is_unreachable(layout, (url,), ANSWER_SECONDS) for url in urls))
+    if there := [
+        str(urlsplit(url).hostname) for url, is_unreachable in zip(urls, silent, strict=True) if not is_unreachable
+    ]:
         raise SettingsError(
-            f"the master at {there[0]} answers. Start as many as make a majority again; if they are lost, run `skiff "
-            "delete` on those that still answer, which deletes their data, and then this again"
+            f"the control-plane node at {there[0]} responds. Start enough nodes for a quorum; "
+            "if they are lost, run `skiff "
+            "delete` on those that still respond, which deletes their data, and then this again"
         )
 
 
-async def _await_leader(wanted: ClusterSettings, layout: Layout, clock: Clock) -> None:
+async def _await_leader(node: ClusterSettings, layout: Layout, clock: Clock) -> None:
     end = clock.monotonic() + READY_SECONDS
-    async with etcd_members.client(layout, (etcd_members.client_url(wanted),)) as store:
+    async with etcd_members.client(layout, (etcd_members.client_url(node),)) as etcd:
         while True:
             try:
-                if len(await store.members()) == 1:
+                if len(await etcd.members()) == 1:
                     return
             except RpcError as error:
                 if clock.monotonic() >= end:

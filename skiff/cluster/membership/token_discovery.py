@@ -1,9 +1,9 @@
-"""How a host that wants to join comes to know the cluster: first its authority, then its settings.
+"""How a host that wants to join comes to know the cluster: first its CA, then its settings.
 
 `discover` reads ConfigMap cluster-info anonymously and checks it twice: the hash from the command line must match the
-authority's key, and the signature, made with the secret part of the token, must match the document (kubeadm's format).
-Nothing secret is sent before both checks have passed. After that, every connection is verified with the authority, and
-`cluster/pki/worker_certificates.py` requests certificates. Each possible refusal is explained in one sentence.
+CA's key, and the signature, made with the secret part of the token, must match the document (kubeadm's format).
+Nothing secret is sent before both checks have passed. After that, every connection is verified with the CA, and
+`cluster/pki/worker_certificates.py` requests certificates. Each possible rejection is explained in one sentence.
 """
 
 import base64
@@ -43,7 +43,7 @@ _HASH = re.compile(r"sha256:[0-9a-f]{64}")
 
 
 @dataclass(frozen=True, slots=True)
-class Invitation:
+class JoinTarget:
     """The values that `skiff token create` has printed."""
 
     server: str
@@ -65,7 +65,7 @@ def server_url(server: str) -> str:
     return f"https://{authority(url.hostname, port)}"
 
 
-def invitation(server: str, token: str, ca_hash: str, ca_data: str = "") -> Invitation:
+def invitation(server: str, token: str, ca_hash: str, ca_data: str = "") -> JoinTarget:
     """Raises SettingsError that names the wrong flag."""
     found = server_url(server)
     if not TOKEN.fullmatch(token):
@@ -81,20 +81,20 @@ def invitation(server: str, token: str, ca_hash: str, ca_data: str = "") -> Invi
         is_valid = False
     if not is_valid:
         raise SettingsError("--ca-data: incomplete, or not the CA of --ca-hash; copy the whole join command again")
-    return Invitation(found, token, ca_hash, ca)
+    return JoinTarget(found, token, ca_hash, ca)
 
 
-async def discover(invited: Invitation, clock: Clock, client: RestClient | None = None) -> bytes:
-    """The PEM of the cluster's authority. Raises SettingsError. `client` must have no credentials."""
-    if invited.ca:
-        return invited.ca
-    client = client or RestClient(KubeConfig(invited.server, insecure=True), "skiff", clock)
+async def discover(target: JoinTarget, clock: Clock, client: RestClient | None = None) -> bytes:
+    """The PEM of the cluster's CA. Raises SettingsError. `client` must have no credentials."""
+    if target.ca:
+        return target.ca
+    client = client or RestClient(KubeConfig(target.server, insecure=True), "skiff", clock)
     end = clock.monotonic() + SIGNATURE_SECONDS
     try:
         while True:
             found = await client.get(f"/api/v1/namespaces/kube-public/configmaps/{CLUSTER_INFO}")
-            authority = authority_of(found, invited)
-            if is_signed(found, invited.token):
+            authority = verified_ca(found, target)
+            if is_signed(found, target.token):
                 return authority
             if clock.monotonic() >= end:
                 raise SettingsError(
@@ -105,15 +105,15 @@ async def discover(invited: Invitation, clock: Clock, client: RestClient | None 
     except StatusError as error:
         if error.code == 401:
             raise SettingsError(
-                f"--ca-data is required, since {invited.server} rejects anonymous requests; `skiff token create` there "
+                f"--ca-data is required, since {target.server} rejects anonymous requests; `skiff token create` there "
                 "prints the whole command"
             ) from error
         raise SettingsError(
-            f"{invited.server} does not show its authority ({error.message}); `skiff up` there publishes it"
+            f"{target.server} does not show its CA ({error.message}); `skiff up` there publishes it"
         ) from error
     except (httpx.TransportError, ValueError) as error:
         raise SettingsError(
-            f"--server: no apiserver answers at {invited.server} ({error}); check address, port and firewall"
+            f"--server: no apiserver responds at {target.server} ({error}); check address, port and firewall"
         ) from error
     finally:
         await client.close()
@@ -129,20 +129,20 @@ async def allows_anonymous_discovery(server: str, ca: bytes) -> bool:
     return True
 
 
-def authority_of(config_map: dict[str, Any], invited: Invitation) -> bytes:
-    """The authority whose key has the given hash; all others are ignored."""
+def verified_ca(config_map: dict[str, Any], target: JoinTarget) -> bytes:
+    """The CA whose key has the given hash; all others are ignored."""
     try:
         document = yaml.safe_load(config_map["data"][CONTENT])
         encoded = document["clusters"][0]["cluster"]["certificate-authority-data"]
         shown = x509.load_pem_x509_certificates(base64.b64decode(encoded, validate=True))
     except (KeyError, IndexError, TypeError, ValueError, yaml.YAMLError) as error:
-        raise SettingsError(f"what {invited.server} shows as cluster-info names no certificate authority") from error
+        raise SettingsError(f"what {target.server} shows as cluster-info names no CA") from error
     have = {each.public_bytes(Encoding.PEM): spki_hash(each.public_bytes(Encoding.PEM)) for each in shown}
-    vouched = [pem for pem, found in have.items() if hmac.compare_digest(found, invited.ca_hash)]
+    vouched = [pem for pem, found in have.items() if hmac.compare_digest(found, target.ca_hash)]
     if not vouched:
         raise SettingsError(
-            f"--ca-hash: the authority of {invited.server} has the hash {next(iter(have.values()))}, not "
-            f"{invited.ca_hash}: another cluster answers there, or somebody in between; nothing was sent to it"
+            f"--ca-hash: the CA of {target.server} has the hash {next(iter(have.values()))}, not "
+            f"{target.ca_hash}: another cluster responds there, or somebody in between; nothing was sent to it"
         )
     return b"".join(vouched)
 
@@ -154,22 +154,22 @@ def is_signed(config_map: dict[str, Any], token: str) -> bool:
     return hmac.compare_digest(str(data.get(SIGNATURE_PREFIX + identifier, "")).encode(), wanted.encode())
 
 
-#: The kubeconfigs of a worker's services.
+#: The kubeconfigs of a worker's components.
 FILES = ("kubelet.conf", *AGENT_FILES)
 
 
-async def learn(client: RestClient, invited: Invitation, node_name: str, rejoining: bool = False) -> ClusterSettings:
+async def learn(client: RestClient, target: JoinTarget, node_name: str, rejoining: bool = False) -> ClusterSettings:
     """Returns the settings for a worker. Its name must be free, unless it is `rejoining`. Raises SettingsError."""
     try:
         found = await client.get(f"/api/v1/namespaces/kube-system/configmaps/{CLUSTER_SETTINGS}")
         taken = not rejoining and await is_ready(client, node_name)
     except StatusError as error:
-        raise SettingsError(_refused(error, invited)) from error
+        raise SettingsError(_refused(error, target)) from error
     except httpx.TransportError as error:
-        raise SettingsError(_unverified(error, invited)) from error
+        raise SettingsError(_unverified(error, target)) from error
     if taken:
         raise SettingsError(f"--node-name: a node {node_name} is in this cluster and Ready; choose another name")
-    return worker_settings(found.get("data") or {}, invited.server, node_name)
+    return worker_settings(found.get("data") or {}, target.server, node_name)
 
 
 def worker_settings(data: dict[str, str], server: str, node_name: str) -> ClusterSettings:
@@ -199,28 +199,28 @@ async def is_ready(client: RestClient, name: str) -> bool:
     return is_true(await client.find(f"/api/v1/nodes/{name}") or {}, "Ready")
 
 
-def _refused(error: StatusError, invited: Invitation) -> str:
+def _refused(error: StatusError, target: JoinTarget) -> str:
     if error.code == 401:
         return "--token: it is wrong or has expired; `skiff token create` on the control plane makes a new one"
     if error.code == 403:
         return f"--token: it does not allow joining ({error.message}); `skiff token create` makes one that does"
-    return f"{invited.server} refused: {error.message}"
+    return f"{target.server} rejected the request: {error.message}"
 
 
-def _unverified(error: httpx.TransportError, invited: Invitation) -> str:
+def _unverified(error: httpx.TransportError, target: JoinTarget) -> str:
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
         cause = cause.__cause__ or cause.__context__
     if isinstance(cause, ssl.SSLCertVerificationError):
-        host = urlsplit(invited.server).hostname
+        host = urlsplit(target.server).hostname
         return (
-            f"--server: the certificate of {invited.server} does not hold for it ({cause.verify_message}); "
+            f"--server: the certificate of {target.server} does not hold for it ({cause.verify_message}); "
             f"`skiff up --apiserver-name {host}` on the control plane adds a name"
         )
-    return f"--server: {invited.server} stopped answering: {error}"
+    return f"--server: {target.server} stopped responding: {error}"
 
 
-async def follow(wanted: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
+async def follow(node: ClusterSettings, layout: Layout, server: str, clock: Clock) -> ClusterSettings:
     """For a worker whose control plane has moved to the URL `server`: returns the settings with it.
 
     Raises SettingsError where another cluster, or none, answers there.
@@ -228,18 +228,18 @@ async def follow(wanted: ClusterSettings, layout: Layout, server: str, clock: Cl
     try:
         own = KubeConfig.load(layout.kubeconfigs / FILES[0])
     except KubeConfigError as error:
-        raise SettingsError(f"--server: this host has not joined {wanted.server} yet: {error}") from error
+        raise SettingsError(f"--server: this host has not joined {node.server} yet: {error}") from error
     try:
         async with RestClient(dataclasses.replace(own, server=server, others=None), "skiff", clock) as client:
-            await client.get(f"/api/v1/nodes/{wanted.node_name}")
+            await client.get(f"/api/v1/nodes/{node.node_name}")
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(
-            f"--server: this host belongs to {wanted.server}, and what answers at {server} is not that cluster "
+            f"--server: this host belongs to {node.server}, and what responds at {server} is not that cluster "
             f"({error}); {PURGE} makes it leave"
         ) from error
     for name in FILES:
         lead(layout.kubeconfigs / name, server)
-    moved = msgspec.structs.replace(wanted, server=server)
+    moved = msgspec.structs.replace(node, server=server)
     settings.save(layout.settings, moved)
     return moved
 

@@ -1,4 +1,4 @@
-"""Which version of skiff each master runs, noted in the cluster so that workers are upgraded after them.
+"""Which version of skiff each control-plane node runs, recorded in the cluster so that workers are upgraded after them.
 
 Versions are compared by their sources: a clone may have changed without a new number.
 """
@@ -36,14 +36,14 @@ def own() -> str:
 def _sources() -> Iterator[Path]:
     for name in PACKAGES:
         found = importlib.util.find_spec(name)
-        folder = Path(found.origin).parent if found is not None and found.origin else None
-        for path in folder.rglob("*.py") if folder else ():
+        directory = Path(found.origin).parent if found is not None and found.origin else None
+        for path in directory.rglob("*.py") if directory else ():
             if "_packages" not in path.parts or name != "skiff":  # where a wheel has the other packages
                 yield path
 
 
-def of_services(layout: Layout) -> str:
-    """The version that the services here run; "" if they run several, or one that was changed since they started."""
+def of_components(layout: Layout) -> str:
+    """The version that the components here run; "" if they run several, or one that was changed since they started."""
     changed = max(path.stat().st_mtime for path in _sources())
     ours = [each for each in status.processes(layout.status) if each.argv[1:2] == ["-m"]]
     are_new = [each.argv[0] == sys.executable and each.since > changed for each in ours]
@@ -58,33 +58,37 @@ def outdated(layout: Layout) -> list[str]:
     return [process.name for process in ours if process.since < changed]
 
 
-async def note(client: RestClient, master: str, version: str) -> None:
+async def note(client: RestClient, node_name: str, version: str) -> None:
     """Raises StatusError, TransportError."""
-    await merge(client, PATH, {"data": {PREFIX + master: version}})
+    await merge(client, PATH, {"data": {PREFIX + node_name: version}})
 
 
-async def forget(client: RestClient, master: str) -> bool:
-    """False if there is no such master. Raises StatusError, TransportError."""
-    if master not in await _noted(client):
+async def forget(client: RestClient, node_name: str) -> bool:
+    """False if there is no such control-plane node. Raises StatusError, TransportError."""
+    if node_name not in await _noted(client):
         return False
-    await merge(client, PATH, {"data": {PREFIX + master: None}})
+    await merge(client, PATH, {"data": {PREFIX + node_name: None}})
     return True
 
 
-async def check_masters(wanted: ClusterSettings, layout: Layout) -> None:
-    """Raises SettingsError unless all masters run this version."""
+async def check_control_plane(node: ClusterSettings, layout: Layout) -> None:
+    """Raises SettingsError unless all control-plane nodes run this version."""
     try:
         async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
             noted = await _noted(client)
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"{wanted.server} does not tell which version the masters run: {error}") from error
+        raise SettingsError(
+            f"{node.server} does not tell which version the control-plane nodes run: {error}"
+        ) from error
     others = sorted(name for name, version in noted.items() if version != own())
     if others or not noted:
-        who = ", ".join(others) or wanted.server
-        raise SettingsError(f"masters come first, and {who} runs another version than this; run `skiff upgrade` there")
+        who = ", ".join(others) or node.server
+        raise SettingsError(
+            f"control-plane nodes come first, and {who} runs another version than this; run `skiff upgrade` there"
+        )
 
 
 async def _noted(client: RestClient) -> dict[str, str]:
-    """Version by master."""
+    """Version by control-plane node."""
     data: dict[str, str] = (await client.get(PATH)).get("data") or {}
     return {key.removeprefix(PREFIX): value for key, value in data.items() if key.startswith(PREFIX)}

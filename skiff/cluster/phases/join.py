@@ -20,7 +20,7 @@ from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import directories, preflight, record, storage
 from skiff.cluster.membership import control_plane_join, etcd_members, identity, token_discovery
-from skiff.cluster.membership.token_discovery import Invitation, discover, invitation, server_url
+from skiff.cluster.membership.token_discovery import JoinTarget, discover, invitation, server_url
 from skiff.cluster.phases import adoption, startup, teardown
 from skiff.cluster.pki import certificates, config_maps, published, rotation_record, shared_keys, worker_certificates
 from skiff.cluster.supervisor import launch
@@ -41,7 +41,7 @@ class JoinOptions:
     ca_data: str = ""
 
     @property
-    def target(self) -> Invitation:
+    def target(self) -> JoinTarget:
         return invitation(self.server, self.token, self.ca_hash, self.ca_data)
 
 
@@ -154,7 +154,7 @@ async def _discover(run: Join) -> None:
         if run.keys.files["ca.crt"].encode().strip() != run.ca.strip():
             raise SettingsError("the uploaded keys are of another CA; run `skiff token create --control-plane` again")
         pods = run.existing.pods if run.existing else options.pods
-        run.node = msgspec.structs.replace(control_plane_join.master_settings(run.node, run.keys), pods=pods)
+        run.node = msgspec.structs.replace(control_plane_join.control_plane_settings(run.node, run.keys), pods=pods)
 
 
 def _stop(run: Join) -> None:
@@ -209,7 +209,7 @@ def _move_old_data_aside(run: Join) -> None:
 
 async def _add_member(run: Join) -> None:
     if not run.node.etcd_servers:
-        run.node = await etcd_members.enrol(run.node, run.layout, run.keys.members, run.clock)
+        run.node = await etcd_members.add_learner(run.node, run.layout, run.keys.members, run.clock)
         run.say(f"added an etcd learner alongside {', '.join(run.node.store_peers)}; it votes once it has caught up")
 
 

@@ -1,4 +1,6 @@
-"""Completes a cluster whose services run: first objects, images, labels; and waits until its first user can begin."""
+"""Completes a cluster whose components run: bootstrap objects, images, labels; and waits until its first user can
+begin.
+"""
 
 import asyncio
 from collections import defaultdict
@@ -23,93 +25,95 @@ from skiff.cluster.workflow import Say
 NODE_SECONDS = 60.0
 TOKEN_SECONDS = 15.0
 
-#: An event for each service.
+#: An event for each component.
 Ready = defaultdict[str, asyncio.Event]
 
 
-async def write_first_objects(
-    wanted: ClusterSettings, layout: Layout, apiserver_is_ready: asyncio.Event, say: Say
+async def write_bootstrap_objects(
+    node: ClusterSettings, layout: Layout, apiserver_is_ready: asyncio.Event, say: Say
 ) -> None:
     await apiserver_is_ready.wait()
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
             ca, kubelet_ca = ((layout.pki / name).read_text() for name in ("ca.crt", "kubelet-ca.crt"))
-            created = await bootstrap_objects.apply(client, wanted, ca, kubelet_ca, wanted.server)
-            await published.after_start(client, wanted, layout, SystemClock())
+            created = await bootstrap_objects.apply(client, node, ca, kubelet_ca, node.server)
+            await published.after_start(client, node, layout, SystemClock())
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"the first objects could not be written: {error}") from error
+        raise SettingsError(f"the bootstrap objects could not be written: {error}") from error
     if created:
-        say(f"{created} first objects: roles, Service kube-dns, cluster-info")
+        say(f"{created} bootstrap objects: roles, Service kube-dns, cluster-info")
 
 
-async def note_version(wanted: ClusterSettings, layout: Layout) -> None:
-    """Notes which version this master runs, for workers that are upgraded later. Raises SettingsError."""
-    version = versions.of_services(layout)
+async def record_version(node: ClusterSettings, layout: Layout) -> None:
+    """Records which version this control-plane node runs, for workers that are upgraded later. Raises SettingsError."""
+    version = versions.of_components(layout)
     if not version:
         return
     try:
         async with RestClient(KubeConfig.load(layout.super_admin_kubeconfig), "skiff") as client:
-            await versions.note(client, wanted.node_name, version)
+            await versions.note(client, node.node_name, version)
     except (StatusError, httpx.TransportError) as error:
-        raise SettingsError(f"the version of this master could not be noted: {error}; run this again") from error
+        raise SettingsError(
+            f"the version of this control-plane node could not be recorded: {error}; run this again"
+        ) from error
 
 
-async def renew_worker(wanted: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:
-    """If the control plane does not answer, the worker starts with its present certificates. Raises SettingsError."""
+async def renew_worker(node: ClusterSettings, layout: Layout, clock: Clock) -> list[str]:
+    """If the control plane does not respond, the worker starts with its present certificates. Raises SettingsError."""
     bootstrap = layout.kubeconfigs / worker_certificates.BOOTSTRAP
-    advice = worker_certificates.rejoin_advice(wanted.node_name)
+    advice = worker_certificates.rejoin_advice(node.node_name)
     if worker_certificates.has_expired(layout, clock) and not bootstrap.exists():
         raise SettingsError(f"the certificate of this node has expired; {advice}")
     if not (layout.kubeconfigs / "kubelet.conf").exists():
         return []
-    if not bootstrap.exists() and await worker_certificates.is_denied(layout, wanted.server):
+    if not bootstrap.exists() and await worker_certificates.is_denied(layout, node.server):
         raise SettingsError(f"the cluster denies this node, which was removed or has missed a CA rotation; {advice}")
     try:
-        return await worker_certificates.renew(wanted, layout, clock)
+        return await worker_certificates.renew(node, layout, clock)
     except (SettingsError, KubeConfigError):
         return []
 
 
-async def is_deleted(wanted: ClusterSettings, layout: Layout) -> bool:
+async def is_deleted(node: ClusterSettings, layout: Layout) -> bool:
     """Whether somebody has deleted this host's Node. As in upstream, only a kubelet that starts registers it again."""
     try:
         async with RestClient(KubeConfig.load(layout.kubeconfigs / "kubelet.conf"), "skiff") as client:
-            return await client.find(f"/api/v1/nodes/{wanted.node_name}") is None
+            return await client.find(f"/api/v1/nodes/{node.node_name}") is None
     except (StatusError, httpx.TransportError, KubeConfigError):
         return False
 
 
-async def wait_for_node(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> None:
-    name = wanted.node_name
+async def wait_for_node(node: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> None:
+    name = node.node_name
     try:
-        async with RestClient(KubeConfig.load(layout.own_kubeconfig(wanted.role)), "skiff") as client:
+        async with RestClient(KubeConfig.load(layout.own_kubeconfig(node.role)), "skiff") as client:
             if said := await bootstrap_objects.wait_for_node(client, name, clock, NODE_SECONDS):
                 raise SettingsError(f"node {name} is not Ready: {said}; see `skiff logs kubelet`")
-            if wanted.role == "control-plane":
+            if node.role == "control-plane":
                 await bootstrap_objects.mark_control_plane(client, name)
-                if wanted.classic_tokens and not await bootstrap_objects.wait_for_token(client, clock, TOKEN_SECONDS):
+                if node.classic_tokens and not await bootstrap_objects.wait_for_token(client, clock, TOKEN_SECONDS):
                     say("account kube-system/default has no token yet; see `skiff logs controller_manager`")
     except (StatusError, httpx.TransportError) as error:
         raise SettingsError(f"node {name} could not be labelled: {error}") from error
     say(f"node {name} is Ready")
 
 
-async def load_own_images(wanted: ClusterSettings, layout: Layout, ready: Ready, say: Say) -> None:
+async def load_own_images(node: ClusterSettings, layout: Layout, ready: Ready, say: Say) -> None:
     """Loads the toolbox image for samples and tests, unless the host has no static busybox.
 
     Also loads the pause image for containerd's own CRI plugin, which would try to pull it; the shim builds its own.
     """
-    await ready["containerd" if wanted.container_runtime == "containerd" else "cri_shim"].wait()
+    await ready["containerd" if node.container_runtime == "containerd" else "cri_shim"].wait()
     try:
-        if wanted.container_runtime == "docker":
+        if node.container_runtime == "docker":
             image = await asyncio.to_thread(toolbox_image)
-            if await load_into_docker(wanted.docker_socket, image):
+            if await load_into_docker(node.docker_socket, image):
                 say(f"image {image.name}")
             return
         await import_restored(layout, say)
         async with open_images(f"unix://{layout.containerd_socket}") as images:
             known = {tag for image in await images.all() for tag in image.tags}
-            if wanted.container_runtime == "containerd" and DEFAULT_PAUSE_IMAGE not in known:
+            if node.container_runtime == "containerd" and DEFAULT_PAUSE_IMAGE not in known:
                 await images.load_pause()
                 say(f"image {DEFAULT_PAUSE_IMAGE}")
             if TOOLBOX_IMAGE not in known:

@@ -23,7 +23,7 @@ from skiff.cluster.workflow import Phase, Say
 START_SECONDS = 120.0
 SERVING_SECONDS = 30.0
 ADDRESS_SECONDS = 30.0
-MAX_DEATHS = 5
+MAX_CRASHES = 5
 
 
 @dataclass
@@ -129,7 +129,7 @@ async def ensure_supervisor(run: Start) -> None:
 
 
 async def _await_components(run: Start) -> None:
-    complete = _complete_worker if run.node.role == "worker" else _complete_master
+    complete = _complete_worker if run.node.role == "worker" else _complete_control_plane
     await complete(run.node, run.layout, run.clock, run.say, run.wait)
 
 
@@ -143,94 +143,95 @@ async def await_address(layout: Layout, clock: Clock) -> None:
         await clock.sleep(0.5)
 
 
-async def prepare(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> list[str]:
-    """Everything that services find when they start: folders, settings, certificates for the present address.
+async def prepare(node: ClusterSettings, layout: Layout, clock: Clock, say: Say) -> list[str]:
+    """Everything that components find when they start: directories, settings, certificates for the present address.
 
     Returns the certificates and kubeconfigs that are new. Raises SettingsError.
     """
     earlier = settings.load(layout.settings)
-    if earlier is not None and earlier.node_ip != wanted.node_ip:
-        say(f"this node's address is {wanted.node_ip} now, no longer {earlier.node_ip}")
-        has_member = wanted.role == "control-plane" and not wanted.etcd_servers
-        if has_member and not await etcd_members.move(earlier, wanted, layout):
-            say("no other master answers where it was: this one starts, and looks for them in its network")
-    if not has_address(wanted.node_ip) and ":" not in wanted.node_ip:
-        fallback_address.settle(wanted.node_ip)
-    directories.prepare(wanted, layout)
-    settings.save(layout.settings, wanted)
-    if wanted.role == "control-plane":
-        written = certificates.ensure(wanted, layout, clock)
+    if earlier is not None and earlier.node_ip != node.node_ip:
+        say(f"this node's address is {node.node_ip} now, no longer {earlier.node_ip}")
+        has_member = node.role == "control-plane" and not node.etcd_servers
+        if has_member and not await etcd_members.move(earlier, node, layout):
+            say("no other control-plane node responds where it was: this one starts, and looks for them in its network")
+    if not has_address(node.node_ip) and ":" not in node.node_ip:
+        fallback_address.settle(node.node_ip)
+    directories.prepare(node, layout)
+    settings.save(layout.settings, node)
+    if node.role == "control-plane":
+        written = certificates.ensure(node, layout, clock)
     else:
-        written = await post_start.renew_worker(wanted, layout, clock)
+        written = await post_start.renew_worker(node, layout, clock)
     if written:
         say(f"certificates and keys in {layout.pki}")
     return written
 
 
-def check_ports(wanted: ClusterSettings, layout: Layout) -> None:
+def check_ports(node: ClusterSettings, layout: Layout) -> None:
     """Raises SettingsError if somebody else uses one of our ports."""
-    # A killed supervisor leaves its services running; the next one adopts them.
+    # A killed supervisor leaves its components running; the next one adopts them.
     are_ours = any(status.is_running(p.pid, p.argv) for p in status.processes(layout.status))
-    if not are_ours and not launch.supervisor_pid(layout) and (problem := launch.taken_ports(wanted)):
+    if not are_ours and not launch.supervisor_pid(layout) and (problem := launch.taken_ports(node)):
         if network.is_used_by_another_node():
             problem += ". Another Kubernetes node seems to be running here, and there can be only one cluster per host"
         raise SettingsError(problem)
 
 
-async def _complete_worker(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
+async def _complete_worker(node: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
     ready: post_start.Ready = defaultdict(asyncio.Event)
     await follow_start(layout, clock, say, ready)
-    await post_start.load_own_images(wanted, layout, ready, say)
+    await post_start.load_own_images(node, layout, ready, say)
     if wait:
-        await post_start.wait_for_node(wanted, layout, clock, say)
-        if not await serves_verified(wanted, layout, clock, SERVING_SECONDS):
+        await post_start.wait_for_node(node, layout, clock, say)
+        if not await serves_verified(node, layout, clock, SERVING_SECONDS):
             say("the kubelet waits for its serving certificate: kubectl logs and exec come later")
     # The node has its own certificate now.
     (layout.kubeconfigs / BOOTSTRAP).unlink(missing_ok=True)
 
 
-async def _complete_master(wanted: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
+async def _complete_control_plane(node: ClusterSettings, layout: Layout, clock: Clock, say: Say, wait: bool) -> None:
     ready: post_start.Ready = defaultdict(asyncio.Event)
-    # Several services wait for their roles, so these are written while the others are still starting.
-    tasks = [asyncio.ensure_future(post_start.write_first_objects(wanted, layout, ready["apiserver"], say))]
-    if wanted.pods:
-        tasks.append(asyncio.ensure_future(post_start.load_own_images(wanted, layout, ready, say)))
-    if wanted.store_peers:
-        tasks.append(asyncio.ensure_future(etcd_members.promote(wanted, layout, clock)))
+    # Several components wait for their roles, so these are written while the others are still starting.
+    tasks = [asyncio.ensure_future(post_start.write_bootstrap_objects(node, layout, ready["apiserver"], say))]
+    if node.pods:
+        tasks.append(asyncio.ensure_future(post_start.load_own_images(node, layout, ready, say)))
+    if node.store_peers:
+        tasks.append(asyncio.ensure_future(etcd_members.promote(node, layout, clock)))
     try:
         await follow_start(layout, clock, say, ready)
         await asyncio.gather(*tasks)
     finally:
         for task in tasks:
             task.cancel()
-    if not wanted.etcd_servers:
-        await etcd_members.tell_address(wanted, layout)
-    await post_start.note_version(wanted, layout)
-    if wanted.pods and wait:
-        await post_start.wait_for_node(wanted, layout, clock, say)
+    if not node.etcd_servers:
+        await etcd_members.update_peer_url(node, layout)
+    await post_start.record_version(node, layout)
+    if node.pods and wait:
+        await post_start.wait_for_node(node, layout, clock, say)
 
 
 async def follow_start(layout: Layout, clock: Clock, say: Say, ready: post_start.Ready) -> None:
-    """Prints a line for each service, and sets its event in `ready`. If a service keeps failing, the command ends with
-    the last lines of its log.
+    """Prints a line for each component, and sets its event in `ready`. If a component keeps failing, the command ends
+    with the last lines of its log.
     """
-    deaths: dict[str, int] = {}
+    crashes: dict[str, int] = {}
     try:
         async for process in launch.follow(layout, clock, START_SECONDS):
             if process.state == "ready":
                 say(f"{process.name} is ready")
                 ready[process.name].set()
             elif process.state == "backoff":
-                deaths[process.name] = deaths.get(process.name, 0) + 1
+                crashes[process.name] = crashes.get(process.name, 0) + 1
                 say(f"{process.name} {process.last_exit}; it is started again")
-                if deaths[process.name] >= MAX_DEATHS:
+                if crashes[process.name] >= MAX_CRASHES:
                     advice = f"\nThe datastore may be damaged. {storage.RECOVER}" if process.name == "etcd" else ""
                     log = launch.end_of_log(layout, process.name)
                     raise SettingsError(f"{process.name} does not stay up; {log}{advice}")
     except TimeoutError:
         raise SettingsError(
-            f"services are missing, and none has made progress for {START_SECONDS:.0f} s; `skiff status` shows which, "
-            "`skiff logs SERVICE` why"
+            f"components are missing, and none has made progress for {START_SECONDS:.0f} s; "
+            "`skiff status` shows which, "
+            "`skiff logs COMPONENT` why"
         ) from None
 
 

@@ -1,7 +1,8 @@
-"""Changes the services of this host to the version of skiff that runs this, one after the other, and back if one fails.
+"""Changes the components of this host to the version of skiff that runs this, one after the other, and back if one
+fails.
 
-The supervisor of this version takes over first and starts nothing: all services keep the command lines that are noted
-in `layout.held_back`. Then one after the other is released.
+The supervisor of this version takes over first and starts nothing: all components keep the command lines that are
+recorded in `layout.held_back`. Then one after the other is released.
 """
 
 import os
@@ -16,41 +17,41 @@ from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.supervisor import launch, status
 from skiff.cluster.supervisor.status import ProcessStatus
 
-#: Service -> command line.
+#: Component -> command line.
 Commands = Mapping[str, Sequence[str]]
-#: How long a service may take to get ready, and how often it may end meanwhile.
+#: How long a component may take to get ready, and how often it may end meanwhile.
 READY_SECONDS = 120.0
-MAX_DEATHS = 3
+MAX_CRASHES = 3
 #: How long it has to stay ready.
 PROOF_SECONDS = 1.0
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 #: On the way back, a supervisor may take so long to begin: giving up would leave this host between two versions.
 BACK_SECONDS = 600.0
-#: This service is changed last, so that it need not go back because another one fails: an earlier CRI shim may not
+#: This component is changed last, so that it need not go back because another one fails: an earlier CRI shim may not
 #: know the pods that a later one has made.
 LAST = "cri_shim"
 
 
-class RefusedError(Exception):
+class RolledBackError(Exception):
     """The new version has failed, and the earlier one runs again. The argument is the earlier version's Python."""
 
 
 class Upgrade:
-    """`planned` are the services of this version, in their starting order. `LAST` is changed last."""
+    """`planned` are the components of this version, in their starting order. `LAST` is changed last."""
 
     def __init__(self, planned: Sequence[Process], layout: Layout, clock: Clock, say: Callable[[str], None]) -> None:
         self._planned = {each.name: each.argv for each in sorted(planned, key=lambda each: each.name == LAST)}
         self._layout, self._clock, self._say = layout, clock, say
         self._before: Commands = {p.name: tuple(p.argv) for p in status.processes(layout.status)}
-        # After an interrupted upgrade the supervisor is of this version; the services that are left tell the other.
+        # After an interrupted upgrade the supervisor is of this version; the components that are left tell the other.
         ours = [self._before.get(each.name, each.argv)[0] for each in planned if each.argv[0] == sys.executable]
         earlier = next((python for python in ours if python != sys.executable), sys.executable)
         self._supervisor = [earlier, *status.command_line(launch.supervisor_pid(layout))[1:]]
 
     async def run(self, after: Callable[[str], Awaitable[None]]) -> None:
-        """`after` is called with the name of each changed service, and may raise SettingsError.
+        """`after` is called with the name of each changed component, and may raise SettingsError.
 
-        Raises RefusedError, or SettingsError if there was no way back.
+        Raises RolledBackError, or SettingsError if there was no way back.
         """
         waiting = dict(self._before)
         try:
@@ -71,7 +72,7 @@ class Upgrade:
                 ) from error
             self._say(f"{error}\n          going back")
             await self._go_back(waiting)
-            raise RefusedError(self._supervisor[0]) from error
+            raise RolledBackError(self._supervisor[0]) from error
         status.note(self._layout.held_back, {})
 
     async def _supervise(self, waiting: Commands, command: Sequence[str] = (), seconds: float = 0.0) -> None:
@@ -79,7 +80,7 @@ class Upgrade:
         await launch.replace_supervisor(self._layout, self._clock, command, seconds)
 
     async def _release(self, name: str, waiting: Commands) -> None:
-        """Raises SettingsError when the service does not get ready."""
+        """Raises SettingsError when the component does not get ready."""
         earlier, ended = self._find(name), 0
         if earlier is not None and tuple(earlier.argv) == tuple(self._planned[name]):
             ended = earlier.pid
@@ -92,7 +93,7 @@ class Upgrade:
     async def _become_ready(self, name: str, command: Sequence[str], ended: int = 0) -> None:
         """`ended` is the process id of an earlier one with the same command line."""
         earlier = self._find(name)
-        deaths = earlier.restarts if earlier is not None and ended else 0
+        crashes = earlier.restarts if earlier is not None and ended else 0
         end, since = self._clock.monotonic() + READY_SECONDS, None
         while self._clock.monotonic() < end:
             found = self._find(name)
@@ -103,16 +104,18 @@ class Upgrade:
                 since = self._clock.monotonic()
             elif self._clock.monotonic() - since >= PROOF_SECONDS:
                 return
-            if found is not None and found.restarts - deaths > MAX_DEATHS:
+            if found is not None and found.restarts - crashes > MAX_CRASHES:
                 break
-            await self._clock.sleep(LOOK_SECONDS)
+            await self._clock.sleep(POLL_SECONDS)
         raise SettingsError(f"{name} does not get ready; {launch.end_of_log(self._layout, name)}")
 
     def _find(self, name: str) -> ProcessStatus | None:
         return next((p for p in status.processes(self._layout.status) if p.name == name), None)
 
     async def _go_back(self, waiting: dict[str, Sequence[str]]) -> None:
-        """Restores the earlier services, the last changed first. If one does not get ready, the others still return."""
+        """Restores the earlier components, the last changed first. If one does not get ready, the others
+        still return.
+        """
         for name in reversed(self._planned):
             if name in self._before and name not in waiting:
                 waiting[name] = self._before[name]

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from component_base.clock import Clock
 from component_base.pki import CA_DAYS, Usage, days_left, write_file
-from skiff.cluster.config.settings import OUTSIDE_STORE, Layout, SettingsError
+from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
 from skiff.cluster.pki.certificates import PlannedCertificate, ensure_ca, ensure_pair, is_issued_by
 
 
@@ -41,10 +41,10 @@ def make(directory: Path, addresses: Sequence[str], clock: Clock) -> list[Path]:
 def keep(layout: Layout, directory: Path) -> None:
     """Copies what the apiserver needs to the cluster's own files. Raises SettingsError."""
     try:
-        contents = {name: (directory / Path(name).name).read_bytes() for name in OUTSIDE_STORE}
+        contents = {name: (directory / Path(name).name).read_bytes() for name in EXTERNAL_ETCD_FILES}
     except OSError as error:
         raise SettingsError(f"--etcd-certificates: {error.filename} cannot be read: {error.strerror}") from error
-    if not is_issued_by(contents[OUTSIDE_STORE[1]], contents[OUTSIDE_STORE[0]]):
+    if not is_issued_by(contents[EXTERNAL_ETCD_FILES[1]], contents[EXTERNAL_ETCD_FILES[0]]):
         raise SettingsError(f"--etcd-certificates: {directory / 'client.crt'} is not issued by {directory / 'ca.crt'}")
     for name, content in contents.items():
         write_file(layout.pki / name, content, 0o600 if name.endswith(".key") else 0o644)

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from apimachinery import Obj
 from kubeclient.agreements.bootstrap_tokens import PREFIX as TOKEN_PREFIX
 from skiff.cluster.addons.manifests import LABELS
-from skiff.cluster.config.settings import OUTSIDE_STORE, Layout, SettingsError
+from skiff.cluster.config.settings import EXTERNAL_ETCD_FILES, Layout, SettingsError
 from skiff.cluster.pki import (
     bootstrap_tokens,
     ca_rotation,
@@ -40,7 +40,7 @@ FILES = (
 )
 #: Shared if they exist.
 OPTIONAL_FILES = (
-    *OUTSIDE_STORE,
+    *EXTERNAL_ETCD_FILES,
     encryption.INDEPENDENT,
     revocation.FILE,
     certificates.CROSS_CERTIFICATES,

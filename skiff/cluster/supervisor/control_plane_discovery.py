@@ -1,13 +1,13 @@
-"""Finds the masters again when all addresses have changed while the hosts were off.
+"""Finds the control-plane nodes again when all addresses have changed while the hosts were off.
 
-A host that reaches none of the masters it knows asks its network, and masters answer:
+A host that reaches none of the control-plane nodes it knows asks its network, and control-plane nodes respond:
 
     asks, by UDP broadcast or IPv6 multicast       answers
-    skiff where AUTHORITY [its URL, if a master]   skiff here AUTHORITY URL
+    skiff where AUTHORITY [its URL, if a control-plane node]   skiff here AUTHORITY URL
 
-AUTHORITY is the hash of the cluster's certificate authority. Anybody can say anything there, so an address is only
-noted when TLS has shown that a master of this cluster is behind it. It goes to the file `apiservers`, which clients and
-our member of the store read when they lose their connections. As long as the masters keep their addresses, nothing is
+AUTHORITY is the hash of the cluster's CA. Anybody can say anything there, so an address is only recorded when TLS has
+shown that a control-plane node of this cluster is behind it. It goes to the file `apiservers`, which clients and our
+etcd member read when they lose their connections. As long as the control-plane nodes keep their addresses, nothing is
 sent.
 """
 
@@ -31,8 +31,8 @@ from skiff.cluster.host.probe import accepts
 
 log = logging.getLogger(__name__)
 
-LOOK_SECONDS, ASK_SECONDS = 15.0, 2.0
-#: Another machine may have got the address of a master, so it has to show a certificate after this time.
+POLL_SECONDS, ASK_SECONDS = 15.0, 2.0
+#: Another machine may have got the address of a control-plane node, so it has to show a certificate after this time.
 TRUST_SECONDS = 300.0
 #: Answers are shorter than questions, so nobody can have us flood a third host.
 QUESTION_BYTES = 256
@@ -70,7 +70,7 @@ def understand(data: bytes, cluster: str) -> tuple[bool, str] | None:
     return words[1] == "where" and len(data) >= QUESTION_BYTES, url if url.startswith("https://") else ""
 
 
-class _Ear(asyncio.DatagramProtocol):
+class _DiscoveryProtocol(asyncio.DatagramProtocol):
     """Answers questions if `own` is a URL; puts the URLs that it hears into `heard`."""
 
     def __init__(self, cluster: str, own: str, heard: asyncio.Queue[str]) -> None:
@@ -94,46 +94,46 @@ class _Ear(asyncio.DatagramProtocol):
                 self._heard.put_nowait(url)
 
 
-class Lookout:
-    def __init__(self, wanted: ClusterSettings, layout: Layout, clock: Clock) -> None:
-        self._wanted = wanted
+class ControlPlaneDiscovery:
+    def __init__(self, node: ClusterSettings, layout: Layout, clock: Clock) -> None:
+        self._wanted = node
         self._layout = layout
         self._clock = clock
         self._file = layout.kubeconfigs / APISERVERS
-        self._is_master = wanted.role == "control-plane"
+        self._is_control_plane = node.role == "control-plane"
         self._heard: asyncio.Queue[str] = asyncio.Queue(MAX_WAITING)
         #: Until when a connection to this URL is enough.
         self._trusted: dict[str, float] = {}
 
     async def run(self) -> None:
-        """For ever. It begins anew if it cannot listen: after a boot, the host may get its address later."""
+        """Forever. It begins again if it cannot listen: after a boot, the host may get its address later."""
         told = ""
         while True:
             try:
-                await self._look_out()
+                await self._discover()
             except OSError as error:
                 if str(error) != told:
                     told = str(error)
-                    log.warning("masters with new addresses cannot be looked for yet: %s", error)
-            await self._clock.sleep(LOOK_SECONDS)
+                    log.warning("control-plane nodes with new addresses cannot be looked for yet: %s", error)
+            await self._clock.sleep(POLL_SECONDS)
 
-    async def _look_out(self) -> None:
+    async def _discover(self) -> None:
         cluster = await asyncio.to_thread(authority, self._layout.pki / "ca.crt")
-        own = self._wanted.server if self._is_master else ""
+        own = self._wanted.server if self._is_control_plane else ""
         loop = asyncio.get_running_loop()
-        ear = partial(_Ear, cluster, own, self._heard)
-        ears = []
+        protocol = partial(_DiscoveryProtocol, cluster, own, self._heard)
+        transports = []
         try:
-            port = self._wanted.ports.apiserver if self._is_master else _port_of(self._wanted.server)
+            port = self._wanted.ports.apiserver if self._is_control_plane else _port_of(self._wanted.server)
             # Broadcasts leave through the interface that has the source address.
             asking, _ = await loop.create_datagram_endpoint(
-                ear, local_addr=(self._wanted.node_ip, 0), allow_broadcast=True
+                protocol, local_addr=(self._wanted.node_ip, 0), allow_broadcast=True
             )
-            ears.append(asking)
+            transports.append(asking)
             v6 = ":" in self._wanted.node_ip
-            if self._is_master:
+            if self._is_control_plane:
                 everywhere = "::" if v6 else "0.0.0.0"
-                ears.append((await loop.create_datagram_endpoint(ear, local_addr=(everywhere, port)))[0])
+                transports.append((await loop.create_datagram_endpoint(protocol, local_addr=(everywhere, port)))[0])
             everybody = (ALL_NODES, port, 0, _device_of(self._wanted.node_ip)) if v6 else ("255.255.255.255", port)
             async with asyncio.TaskGroup() as group:
                 noting = group.create_task(self._note_what_is_heard())
@@ -141,16 +141,18 @@ class Lookout:
                     is_lost = await self._is_lost()
                     if is_lost:
                         asking.sendto(question(cluster, own), everybody)
-                    await self._clock.sleep(ASK_SECONDS if is_lost else LOOK_SECONDS)
+                    await self._clock.sleep(ASK_SECONDS if is_lost else POLL_SECONDS)
                 noting.cancel()
         finally:
-            for transport in ears:
+            for transport in transports:
                 transport.close()
 
     async def _is_lost(self) -> bool:
-        """A master is lost if its own apiserver does not run although there are others, a worker if none answers."""
+        """A control-plane node is lost if its own apiserver does not run although there are others, a worker if none
+        responds.
+        """
         known = [url for url in {self._wanted.server, *listed(self._file)} if url]
-        if self._is_master:
+        if self._is_control_plane:
             return len(known) > 1 and not await accepts("127.0.0.1", self._wanted.ports.apiserver)
         for url in known:
             if await self._is_there(url):
@@ -158,7 +160,7 @@ class Lookout:
         return True
 
     async def _is_there(self, url: str) -> bool:
-        """Certificates cost a busy master more than connections, so it is rarely asked for one."""
+        """Certificates cost a busy control-plane node more than connections, so it is rarely asked for one."""
         now = self._clock.monotonic()
         if now < self._trusted.get(url, 0.0) and await accepts(urlsplit(url).hostname or "", _port_of(url)):
             return True
@@ -169,7 +171,7 @@ class Lookout:
         while True:
             url = await self._heard.get()
             if url not in listed(self._file) and await self._is_ours(url):
-                log.info("a master is at %s now", url)
+                log.info("a control-plane node is at %s now", url)
                 known = [url, *listed(self._file)][:MAX_NOTED]
                 try:
                     write_file(self._file, "".join(f"{one}\n" for one in known).encode(), 0o644)
@@ -177,11 +179,13 @@ class Lookout:
                     log.warning("cannot write %s: %s", self._file, error)
 
     async def _is_ours(self, url: str) -> bool:
-        """A master's own apiserver may wait for the others, so masters look for the member of the store instead."""
+        """A control-plane node's own apiserver may wait for the others, so control-plane nodes look for the etcd member
+        instead.
+        """
         pki, parts = self._layout.pki, urlsplit(url)
         port = _port_of(url)
         try:
-            if self._is_master and not self._wanted.etcd_servers:
+            if self._is_control_plane and not self._wanted.etcd_servers:
                 tls = await asyncio.to_thread(ssl.create_default_context, cafile=str(pki / "etcd" / "ca.crt"))
                 tls.load_cert_chain(pki / "etcd" / "peer.crt", pki / "etcd" / "peer.key")
                 port = self._wanted.ports.etcd_peer

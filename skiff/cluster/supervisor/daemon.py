@@ -2,7 +2,7 @@
 each when those that need it have ended.
 
 Runs as `python -m skiff.cluster.supervisor --state-dir DIR`, in a session of its own. If it is killed or replaced, the
-services continue, and the next supervisor adopts them by pid and command line. It knows nothing about Kubernetes.
+components continue, and the next supervisor adopts them by pid and command line. It knows nothing about Kubernetes.
 """
 
 import asyncio
@@ -39,7 +39,7 @@ HEALTHY_SECONDS = 60.0  # a process that ran for so long is restarted without a 
 PROBE_FIRST_SECONDS = 0.05
 PROBE_LAST_SECONDS = 1.0
 PUBLISH_AGAIN_SECONDS = 10.0
-PATIENCE_SECONDS = 10.0  # for a service that the plan no longer has
+EXIT_TIMEOUT_SECONDS = 10.0  # for a component that the plan no longer has
 
 log = logging.getLogger(__name__)
 
@@ -79,7 +79,7 @@ class Supervisor:
             processes=[_at_first(process, self._adoptable.get(process.name)) for process in processes],
         )
         self._by_name = {p.name: p for p in self.status.processes}
-        #: Services that are being started, and are not in the status file yet.
+        #: Components that are being started, and are not in the status file yet.
         self._unrecorded = 0
         self._told_ready = False
         self._publishes_again = False
@@ -87,8 +87,8 @@ class Supervisor:
     async def run(self) -> None:
         """Runs until `stop`; then ends all processes and waits for them."""
         self._publish()
-        for name in self._adoptable.keys() - self._by_name.keys():  # an earlier version had one more service
-            await end_foreign(self._adoptable[name].pid, PATIENCE_SECONDS, reap=True)
+        for name in self._adoptable.keys() - self._by_name.keys():  # an earlier version had one more component
+            await end_foreign(self._adoptable[name].pid, EXIT_TIMEOUT_SECONDS, reap=True)
         for process in self._processes:
             if (running := self._adoptable.get(process.name)) and running.uid:
                 self._sandboxes.adopt(replace(process, argv=tuple(running.argv)), running.uid)
@@ -119,14 +119,14 @@ class Supervisor:
         self._publish()
 
     async def hand_over(self, become_next: Callable[[], None]) -> None:
-        """Calls `become_next` at a moment when the status file names every service that runs."""
+        """Calls `become_next` at a moment when the status file names every component that runs."""
         while self._unrecorded:
             await self._clock.sleep(PROBE_FIRST_SECONDS)
         if not self._stopping.is_set():  # the next one would start everything again
             become_next()
 
     async def _keep(self, process: Process) -> None:
-        """Runs one process for ever: waits for its requirements, starts or adopts it, probes it, waits for its end,
+        """Runs one process forever: waits for its requirements, starts or adopts it, probes it, waits for its end,
         backs off.
         """
         failures = 0
@@ -166,7 +166,7 @@ class Supervisor:
             was_terminated = state.state == "ready" and reason == describe_exit(0)
             if reason.startswith("exited with code ") and not was_terminated:
                 with contextlib.suppress(OSError):
-                    said = launch.last_words(self._layout.log_of(process.name), written)
+                    said = launch.last_logged_error(self._layout.log_of(process.name), written)
                     reason = f"{reason}: {said}" if said else reason
             failures = 0 if was_terminated or self._clock.monotonic() - began >= HEALTHY_SECONDS else failures + 1
             state.restarts += 1
@@ -195,7 +195,7 @@ class Supervisor:
         if self._guard is not None:
             await asyncio.to_thread(self._guard, process.name)
         path = self._layout.log_of(process.name)
-        path.parent.mkdir(parents=True, exist_ok=True)  # people delete old logs with their folder
+        path.parent.mkdir(parents=True, exist_ok=True)  # people delete old logs with their directory
         command, variables, uid = await self._sandboxes.prepare(process)
         # containerd would tell systemd that it is ready, in our name.
         environment = {name: value for name, value in os.environ.items() if name != systemd.NOTIFY_SOCKET} | variables
@@ -273,7 +273,9 @@ def _protect(process: Process, pid: int) -> None:
 
 
 def _at_first(process: Process, running: status.ProcessStatus | None) -> status.ProcessStatus:
-    """The first status of a service. It names the service from the beginning, so that the next supervisor finds it."""
+    """The first status of a component. It names the component from the beginning, so that the next supervisor
+    finds it.
+    """
     if running is None:
         return status.ProcessStatus(name=process.name, argv=list(process.argv))
     return status.ProcessStatus(
@@ -282,8 +284,8 @@ def _at_first(process: Process, running: status.ProcessStatus | None) -> status.
 
 
 def execute_next(layout: Layout) -> None:
-    """Becomes the supervisor whose command line `launch.replace_supervisor` has noted, or this one again. The process
-    stays the same: systemd and shells that watch it notice nothing, and the services remain its children.
+    """Becomes the supervisor whose command line `launch.replace_supervisor` has recorded, or this one again. The
+    process stays the same: systemd and shells that watch it notice nothing, and the components remain its children.
 
     Returns if it cannot, for example because the version that was named has been removed.
     """
@@ -292,12 +294,12 @@ def execute_next(layout: Layout) -> None:
         layout.next_supervisor.unlink()
     except (OSError, msgspec.MsgspecError):
         command = launch.supervisor_command(layout)
-    handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # a further one would end the next before it has a handler
+    handler = signal.signal(signal.SIGHUP, signal.SIG_IGN)  # another one would end the next before it has a handler
     try:
         os.execv(command[0], command)
     except OSError as error:
         signal.signal(signal.SIGHUP, handler)
-        log.error("%s cannot follow as supervisor (%s); this one goes on", command[0], error.strerror)
+        log.error("%s cannot follow as supervisor (%s); this one continues", command[0], error.strerror)
 
 
 async def supervise(layout: Layout, finish: bool) -> None:
@@ -305,7 +307,7 @@ async def supervise(layout: Layout, finish: bool) -> None:
     if wanted is None:
         raise SystemExit(f"supervisor: no cluster in {layout.state}; `skiff up` makes one")
     clock = SystemClock()
-    try:  # The folder is emptied by a boot, so after a boot all services start with one version.
+    try:  # The directory is emptied by a boot, so after a boot all components start with one version.
         held = msgspec.json.decode(layout.held_back.read_bytes(), type=dict[str, list[str]])
     except (OSError, msgspec.MsgspecError):
         held = {}
@@ -318,15 +320,17 @@ async def supervise(layout: Layout, finish: bool) -> None:
     loop = asyncio.get_running_loop()
     for number in (signal.SIGTERM, signal.SIGINT):
         loop.add_signal_handler(number, supervisor.stop)
-    chores = [spawn(chore, "chore of the supervisor") for chore in periodic_tasks.all_of(wanted, layout, clock, finish)]
+    tasks = [
+        spawn(task, "periodic task of the supervisor") for task in periodic_tasks.all_of(wanted, layout, clock, finish)
+    ]
 
     def succeed() -> None:
-        chores.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
+        tasks.append(spawn(supervisor.hand_over(lambda: execute_next(layout)), "hand over"))
 
     def begin_shutdown() -> None:
-        for chore in chores:
-            chore.cancel()
-        chores.append(spawn(supervisor.hand_over(supervisor.release_kubelet), "release the kubelet"))
+        for task in tasks:
+            task.cancel()
+        tasks.append(spawn(supervisor.hand_over(supervisor.release_kubelet), "release the kubelet"))
 
     loop.add_signal_handler(signal.SIGHUP, succeed)
     loop.add_signal_handler(signal.SIGUSR1, begin_shutdown)
@@ -334,21 +338,21 @@ async def supervise(layout: Layout, finish: bool) -> None:
     try:
         await supervisor.run()
     finally:
-        for chore in chores:
-            chore.cancel()
+        for task in tasks:
+            task.cancel()
         layout.supervisor_pid.unlink(missing_ok=True)
 
 
 def main() -> int:
-    flags = FlagSet("supervisor", "keep the services of a cluster on this host running")
-    flags.string("state-dir", str(DEFAULT_STATE), "folder that holds the cluster's state")
-    flags.boolean("finish", False, "run `skiff up` once the services have started, as after a boot")
+    flags = FlagSet("supervisor", "keep the components of a cluster on this host running")
+    flags.string("state-dir", str(DEFAULT_STATE), "directory that holds the cluster's state")
+    flags.boolean("finish", False, "run `skiff up` once the components have started, as after a boot")
     values = flags.parse(sys.argv[1:])
     logs.setup("supervisor", 0)
     privileges.disable_core_dumps(os.getpid(), reversibly=True)
     privileges.set_oom_score_adj(os.getpid(), plan.DAEMON_OOM_SCORE_ADJ)
     layout = Layout.of(Path(values["state-dir"]))
-    # Two supervisors would start each service twice. The kernel frees the lock when this process ends or becomes the
+    # Two supervisors would start each component twice. The kernel frees the lock when this process ends or becomes the
     # next one.
     with (layout.run / "supervisor.lock").open("w") as lock:
         try:

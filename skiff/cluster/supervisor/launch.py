@@ -21,14 +21,14 @@ from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import preflight, systemd
 from skiff.cluster.supervisor import status
 
-LOOK_SECONDS = 0.1
+POLL_SECONDS = 0.1
 BEGIN_SECONDS = 60.0
 EXIT_TIMEOUT_SECONDS = 60.0
 ACKNOWLEDGE_SECONDS = 10.0
 FINISH = "--finish"
-#: An error that a service has logged, or the sentence with which it refuses to start.
+#: An error that a component has logged, or the sentence with which it refuses to start.
 _ERROR = re.compile(r"(\S+Z (ERROR|CRITICAL) +\S+|\w+:) (?!ready on )(?P<text>.*)")
-#: Flags whose files services read when they start, and not again.
+#: Flags whose files components read when they start, and not again.
 _READ_ONCE = re.compile(r"--(config|audit-policy-file|[a-z-]+-config-file)=(?P<file>.+)")
 LAST_BYTES, LAST_CHARACTERS = 65536, 300
 
@@ -60,11 +60,13 @@ def start_supervisor(layout: Layout) -> None:
 
 
 def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
-    """Becomes the supervisor, for systemd and others that watch this process. One that runs hands its services over."""
+    """Becomes the supervisor, for systemd and others that watch this process. One that runs hands its
+    components over.
+    """
     if pid := supervisor_pid(layout):
         os.kill(pid, signal.SIGKILL)
         while _is_supervisor(pid, layout):
-            asyncio.run(clock.sleep(LOOK_SECONDS))
+            asyncio.run(clock.sleep(POLL_SECONDS))
     command = [*supervisor_command(layout), FINISH]
     sys.stdout.flush()
     os.chdir("/")
@@ -74,8 +76,8 @@ def become_supervisor(layout: Layout, clock: Clock) -> NoReturn:
 def start_detached(layout: Layout, command: Sequence[str], name: str = "supervisor") -> int:
     """Starts a process in its own session, so that it outlives the shell. Returns its PID; `name` selects its log."""
     log = layout.log_of(name)
-    # Images and shells often disable Python's cache of compiled files; without it each service would compile everything
-    # at each start.
+    # Images and shells often disable Python's cache of compiled files; without it each component would compile
+    # everything at each start.
     environment = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
     with log.open("ab") as output:
         return subprocess.Popen(
@@ -84,13 +86,13 @@ def start_detached(layout: Layout, command: Sequence[str], name: str = "supervis
 
 
 async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str] = (), seconds: float = 0.0) -> None:
-    """The next supervisor, `command` or one of this version, adopts services whose command lines are unchanged, and
+    """The next supervisor, `command` or one of this version, adopts components whose command lines are unchanged, and
     restarts the others. Returns when it has begun; raises SettingsError if that takes `seconds` and BEGIN_SECONDS.
     """
     following = list(command) or supervisor_command(layout)
     if shutil.which(following[0]) is None:
         raise SettingsError(
-            f"{following[0]} is gone, and with it the version of skiff that was to go on; install it again"
+            f"{following[0]} is gone, and with it the version of skiff that was to continue; install it again"
         )
     pid, before = supervisor_pid(layout), status.read(layout.status)
     end = clock.monotonic() + max(seconds, BEGIN_SECONDS)
@@ -102,17 +104,17 @@ async def replace_supervisor(layout: Layout, clock: Clock, command: Sequence[str
     while (found := status.read(layout.status)) is None or (before is not None and found.started == before.started):
         if clock.monotonic() >= end:
             raise SettingsError("no new supervisor has begun in time; `skiff logs supervisor` shows why")
-        await clock.sleep(LOOK_SECONDS)
+        await clock.sleep(POLL_SECONDS)
 
 
 def changed(layout: Layout, wanted: Sequence[Process]) -> list[str]:
-    """The running services whose flags have changed."""
+    """The running components whose flags have changed."""
     running = {process.name: process.argv[1:] for process in status.processes(layout.status)}
     return [each.name for each in wanted if running.get(each.name, []) != list(each.argv[1:])]
 
 
 def stale(layout: Layout) -> list[status.ProcessStatus]:
-    """The services that have read a file which has changed since, or wait to be started again after an error."""
+    """The components that have read a file which has changed since, or wait to be started again after an error."""
 
     def is_stale(process: status.ProcessStatus) -> bool:
         files = [Path(found["file"]) for found in map(_READ_ONCE.fullmatch, process.argv) if found]
@@ -122,8 +124,8 @@ def stale(layout: Layout) -> list[status.ProcessStatus]:
 
 
 def restart_readers(layout: Layout, kubeconfigs: Collection[str]) -> list[str]:
-    """Stops the services that use one of these files; the supervisor restarts them, and they read the new file. The CRI
-    shim reads its own each time it needs it.
+    """Stops the components that use one of these files; the supervisor restarts them, and they read the new file. The
+    CRI shim reads its own each time it needs it.
     """
     services = [p for p in status.processes(layout.status) if p.name != "cri_shim"] if supervisor_pid(layout) else []
     paths = [f"={layout.kubeconfigs / name}" for name in kubeconfigs]
@@ -165,11 +167,11 @@ async def follow(layout: Layout, clock: Clock, seconds: float) -> AsyncIterator[
             for process in current.processes:
                 if shown.get(process.name) != (process.state, process.restarts):
                     shown[process.name] = (process.state, process.restarts)
-                    end = clock.monotonic() + seconds  # nine services in a row take minutes on a small or busy host
+                    end = clock.monotonic() + seconds  # nine components in a row take minutes on a small or busy host
                     yield process
             if current.all_ready:
                 return
-        await clock.sleep(LOOK_SECONDS)
+        await clock.sleep(POLL_SECONDS)
     raise TimeoutError
 
 
@@ -184,7 +186,7 @@ async def begin_shutdown(layout: Layout, clock: Clock) -> None:
             os.kill(pid, signal.SIGUSR1)
         deadline = clock.monotonic() + ACKNOWLEDGE_SECONDS  # with a full disk, it cannot write its status
         while _is_supervisor(pid, layout) and not is_shutting_down(layout) and clock.monotonic() < deadline:
-            await clock.sleep(LOOK_SECONDS)
+            await clock.sleep(POLL_SECONDS)
         await asyncio.gather(*(end_foreign(child, ACKNOWLEDGE_SECONDS) for child in {*commands, *_commands_of(pid)}))
 
 
@@ -224,10 +226,10 @@ def size(path: Path) -> int:
     return path.stat().st_size if path.exists() else 0
 
 
-def last_words(path: Path, since: int) -> str:
-    """Why a service ended, in its own words: the last error in its log after the first `since` bytes, "" if none.
+def last_logged_error(path: Path, since: int) -> str:
+    """Returns the last error in a component's log after the first `since` bytes, "" if none.
 
-    The log may go on after it, since programs that a service has started write there, too.
+    The log may continue after it, since programs that a component has started write there, too.
     """
     found = begin = ""
     with path.open("rb") as log:

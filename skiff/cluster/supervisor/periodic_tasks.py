@@ -1,5 +1,5 @@
-"""What the supervisor does besides: it looks for masters that have moved, keeps the address of a host that has no
-network, and runs commands now and then to renew certificates, make backups and complete a start after a boot.
+"""What the supervisor does besides: it looks for control-plane nodes that have moved, keeps the address of a host that
+has no network, and runs commands now and then to renew certificates, make backups and complete a start after a boot.
 
 Each command runs in a process of its own, so that its modules do not stay in the supervisor's memory.
 """
@@ -17,29 +17,31 @@ from skiff.cluster.config import schedule
 from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import fallback_address
 from skiff.cluster.supervisor import credential_watch
-from skiff.cluster.supervisor.control_plane_discovery import Lookout
+from skiff.cluster.supervisor.control_plane_discovery import ControlPlaneDiscovery
 
 log = logging.getLogger(__name__)
 
 DAY_SECONDS = 86_400.0
 #: The longest sleep before the wall clock is read again: it may have been set, and the host may have slept.
-LOOK_SECONDS = 3_600.0
+POLL_SECONDS = 3_600.0
 RETRY_SECONDS = 30.0
 
 
-def all_of(wanted: ClusterSettings, layout: Layout, clock: Clock, finish: bool) -> list[Coroutine[None, None, None]]:
-    """The supervisor's errands; with `finish`, also the last steps of `skiff up`, which follow a supervisor's start."""
-    is_worker = wanted.role == "worker"
+def all_of(node: ClusterSettings, layout: Layout, clock: Clock, finish: bool) -> list[Coroutine[None, None, None]]:
+    """The supervisor's periodic tasks; with `finish`, also the last steps of `skiff up`, which follow a supervisor's
+    start.
+    """
+    is_worker = node.role == "worker"
     found = [
         renew_each_day(layout, clock),
-        credential_watch.run(wanted, layout, clock),
-        Lookout(wanted, layout, clock).run(),
-        fallback_address.keep(wanted.node_ips, clock, partial(finish_start, layout, clock) if is_worker else None),
+        credential_watch.run(node, layout, clock),
+        ControlPlaneDiscovery(node, layout, clock).run(),
+        fallback_address.keep(node.node_ips, clock, partial(finish_start, layout, clock) if is_worker else None),
     ]
     if finish:
         found.append(finish_start(layout, clock))
-    if files := wanted.backup_schedule(layout):
-        found.append(back_up(files, layout, clock, delay=0 if wanted.backups else schedule.DEFAULT_DELAY))
+    if files := node.backup_schedule(layout):
+        found.append(back_up(files, layout, clock, delay=0 if node.backups else schedule.DEFAULT_DELAY))
     if timing := schedule.read_timing(layout.backup_repository):
         next_time = partial(schedule.next_repository_time, layout.backup_repository)
         delay = min(schedule.DEFAULT_DELAY, timing.every_seconds)
@@ -51,14 +53,14 @@ async def renew_each_day(layout: Layout, clock: Clock) -> None:
     """Counts the days by the wall clock, since certificates expire by it."""
     looked = clock.now()
     while True:
-        await first_of(clock.sleep(LOOK_SECONDS), clock_changed(clock))
+        await first_of(clock.sleep(POLL_SECONDS), clock_changed(clock))
         if abs(clock.now() - looked) >= DAY_SECONDS:
             looked = clock.now()
             await _run(layout, "certs", "renew", "--due")
 
 
 async def finish_start(layout: Layout, clock: Clock) -> None:
-    """Repeats `skiff up` until it succeeds, since other masters may start later than this one."""
+    """Repeats `skiff up` until it succeeds, since other control-plane nodes may start later than this one."""
     while not await _run(layout, "up", "--no-kubeconfig", "--no-wait"):
         await clock.sleep(RETRY_SECONDS)
 
@@ -82,7 +84,7 @@ async def _repeat_backup(
             tried = clock.monotonic()
             await _run(layout, "backup", flag)
         else:
-            await clock.sleep(min(LOOK_SECONDS, left))
+            await clock.sleep(min(POLL_SECONDS, left))
 
 
 async def _run(layout: Layout, *words: str) -> bool:

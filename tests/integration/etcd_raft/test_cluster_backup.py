@@ -155,7 +155,7 @@ def test_a_cluster_comes_back_in_another_folder_at_another_address(tmp_path: Pat
     settings.save(second.settings, msgspec.structs.replace(restored, node_ip="127.0.0.3"))
     with running(second):
         found = ask(second, read)
-        asyncio.run(etcd_members.tell_address(msgspec.structs.replace(restored, node_ip="127.0.0.3"), second))
+        asyncio.run(etcd_members.update_peer_url(msgspec.structs.replace(restored, node_ip="127.0.0.3"), second))
         assert [one.peer_urls for one in ask(second, EtcdClient.members)] == [(f"https://127.0.0.3:{peer_port}",)]
         with serving(second, client_port) as server, server.http() as api:
             assert api.get("/api/v1/namespaces/default/secrets/password").json()["data"] == SECRET["data"]

@@ -97,7 +97,7 @@ def test_all_return_at_other_addresses(masters: list[Host]) -> None:
         assert f"`skiff up` changes it to {masters[0].address}" in told
         list(pool.map(lambda host: host.skiff("up", "--no-kubeconfig"), masters))
     assert cluster_settings(masters[0]) == before
-    eventually(lambda: "no answer" not in masters[0].skiff("status").stdout, "all members at their new addresses")
+    eventually(lambda: "no response" not in masters[0].skiff("status").stdout, "all members at their new addresses")
     test_each_node_learns_of_all_masters(masters)
 
 
@@ -107,7 +107,7 @@ def test_no_acknowledged_write_is_lost_with_a_master(masters: list[Host]) -> Non
     for host in (second, third):
         assert acknowledged <= stored(host), f"{host.name} lacks writes"
     shown = second.skiff("status").stdout
-    assert "no answer from m1" in shown
+    assert "no response from m1" in shown
     assert not any(line.startswith("etcd ") and " m1 " in line.partition("members")[0] for line in shown.splitlines())
 
 
@@ -118,8 +118,8 @@ def test_it_comes_back_with_another_address_and_masters_leave(masters: list[Host
     first.move(91)
     first.skiff("up", "--no-kubeconfig")
     assert "members: 3" in first.skiff("status").stdout
-    assert "m3 is a master that answers" in second.skiff("node", "remove", "m3", check=False).stderr
+    assert "m3 is a control-plane node that responds" in second.skiff("node", "remove", "m3", check=False).stderr
     third.lose_power()
-    assert "the store goes on without its member m3" in second.skiff("node", "remove", "m3").stdout
-    assert "the other masters go on without this one" in first.skiff("down", "--purge", "--yes").stdout
+    assert "the datastore continues without its member m3" in second.skiff("node", "remove", "m3").stdout
+    assert "the other control-plane nodes continue without this one" in first.skiff("down", "--purge", "--yes").stdout
     assert "members: 1" in second.skiff("status").stdout

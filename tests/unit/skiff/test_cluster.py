@@ -147,7 +147,7 @@ def test_some_lists_of_the_user_replace_ours() -> None:
         ("scheduler.leader-elect-lease-duration=1s", "scheduler: --leader-elect-lease-duration must be longer"),
         ("kubelet.cpu-manager-policy=static", "kubelet: --cpu-manager-policy: static needs CPUs for the system"),
         ("cri_shim.runtime-handlers=crun=/no/crun", "cri_shim: --runtime-handlers: there is no program '/no/crun'"),
-        ("shceduler.v=1", "there is no service 'shceduler'; there are: etcd, apiserver"),
+        ("shceduler.v=1", "there is no component 'shceduler'; there are: etcd, apiserver"),
         ("v=1", "'v=1' is not like apiserver"),
     ],
 )

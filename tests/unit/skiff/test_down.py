@@ -21,7 +21,7 @@ from skiff.cluster.config.settings import ClusterSettings, Layout
 from skiff.cluster.host import network, removal, storage
 from skiff.cluster.membership import control_plane_join, versions
 from skiff.cluster.pki import certificates
-from skiff.commands.down import belongings
+from skiff.commands.down import deletion_summary
 
 
 @pytest.fixture
@@ -116,11 +116,11 @@ def test_files_of_others_stay(layout: Layout) -> None:
 def test_others_are_named_who_go_on(layout: Layout) -> None:
     joined = ClusterSettings(node_name="a", node_ip="10.0.0.1", store_members=("https://10.0.0.2:2379",))
     settings.save(layout.settings, joined)
-    assert "master a; the cluster goes on, on 10.0.0.2" in belongings(layout)
+    assert "control-plane node a; the cluster continues on 10.0.0.2" in deletion_summary(layout)
     settings.save(
         layout.settings, ClusterSettings(node_name="w", node_ip="10.0.0.3", role="worker", server="https://m:6443")
     )
-    assert "node w; https://m:6443 lists it until `kubectl delete node w`" in belongings(layout)
+    assert "node w; https://m:6443 lists it until `kubectl delete node w`" in deletion_summary(layout)
 
 
 def test_whoever_is_told_to_delete_a_cluster_is_told_what_that_costs() -> None:

@@ -84,7 +84,7 @@ def test_what_the_host_lacks_is_named(layout: Layout, monkeypatch: pytest.Monkey
     with socket.create_server(("0.0.0.0", 0)) as other:
         port = other.getsockname()[1]
         busy = msgspec.structs.replace(WANTED, ports=msgspec.structs.replace(FREE, apiserver=port))
-        assert f"port {port} on 0.0.0.0 is not free" in wrong(layout, wanted=busy)["services"]
+        assert f"port {port} on 0.0.0.0 is not free" in wrong(layout, wanted=busy)["components"]
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(total=100 << 30, free=14 << 30))
     assert wrong(layout) == {f"disk of {layout.state}": "14% free, 14.0 GiB"}
 

@@ -30,7 +30,7 @@ from skiff.cluster.config import plan, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, Ports, SettingsError
 from skiff.cluster.host import preflight
 from skiff.cluster.membership import control_plane_join, token_discovery
-from skiff.cluster.membership.token_discovery import Invitation
+from skiff.cluster.membership.token_discovery import JoinTarget
 from skiff.cluster.phases import join
 from skiff.cluster.pki import certificates, config_maps, worker_certificates
 from skiff.cluster.pki.shared_keys import SharedKeys
@@ -48,8 +48,8 @@ def authority() -> CertificateAuthority:
     return CertificateAuthority.create("kubernetes")
 
 
-def invited(authority: CertificateAuthority) -> Invitation:
-    return Invitation(SERVER, TOKEN, spki_hash(authority.certificate_pem))
+def invited(authority: CertificateAuthority) -> JoinTarget:
+    return JoinTarget(SERVER, TOKEN, spki_hash(authority.certificate_pem))
 
 
 def client(*answers: tuple[str, int, dict[str, Any]]) -> RestClient:
@@ -93,13 +93,13 @@ def test_a_flag_that_cannot_be_right_is_named(server: str, token: str, ca_hash: 
 
 def test_the_authority_of_the_right_hash_is_trusted(authority: CertificateAuthority) -> None:
     shown = manifests.cluster_info(authority.certificate_pem.decode(), SERVER)
-    assert token_discovery.authority_of(shown, invited(authority)) == authority.certificate_pem
+    assert token_discovery.verified_ca(shown, invited(authority)) == authority.certificate_pem
 
 
 def test_another_authority_is_not(authority: CertificateAuthority) -> None:
     shown = manifests.cluster_info(CertificateAuthority.create("kubernetes").certificate_pem.decode(), SERVER)
     with pytest.raises(SettingsError, match=r"--ca-hash: .* nothing was sent to it"):
-        token_discovery.authority_of(shown, invited(authority))
+        token_discovery.verified_ca(shown, invited(authority))
 
 
 def test_what_is_shown_beside_the_right_authority_is_not_trusted(authority: CertificateAuthority) -> None:
@@ -107,7 +107,7 @@ def test_what_is_shown_beside_the_right_authority_is_not_trusted(authority: Cert
     other = CertificateAuthority.create("kubernetes").certificate_pem
     for both in (authority.certificate_pem + other, other + authority.certificate_pem):
         shown = manifests.cluster_info(both.decode(), SERVER)
-        assert token_discovery.authority_of(shown, invited(authority)) == authority.certificate_pem
+        assert token_discovery.verified_ca(shown, invited(authority)) == authority.certificate_pem
 
 
 @pytest.mark.parametrize(
@@ -129,8 +129,8 @@ async def test_cluster_info_has_to_be_signed_with_the_token(
 
 @pytest.mark.parametrize("data", [{}, {"kubeconfig": "]["}, {"kubeconfig": "clusters: []"}])
 def test_a_cluster_info_without_authority_is_refused(authority: CertificateAuthority, data: dict[str, str]) -> None:
-    with pytest.raises(SettingsError, match="names no certificate authority"):
-        token_discovery.authority_of({"data": data}, invited(authority))
+    with pytest.raises(SettingsError, match="names no CA"):
+        token_discovery.verified_ca({"data": data}, invited(authority))
 
 
 async def test_a_worker_learns_the_clusters_settings(authority: CertificateAuthority) -> None:
@@ -183,7 +183,7 @@ def test_a_host_that_joins_keeps_past_states_for_as_long_as_the_others() -> None
     """Any master may compact the store next, with its own interval."""
     published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, history=3600))["data"]
     learnt = token_discovery.worker_settings(published, SERVER, "m2")
-    assert control_plane_join.master_settings(learnt, SharedKeys(files={}, apiserver_port=6443)).history == 3600
+    assert control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443)).history == 3600
     without = manifests.cluster_settings(CLUSTER)["data"]
     assert "history" not in without, "it would take back what another master has published"
     assert token_discovery.worker_settings(without, SERVER, "m2").history == 0
@@ -192,7 +192,7 @@ def test_a_host_that_joins_keeps_past_states_for_as_long_as_the_others() -> None
 def test_a_master_that_joins_gives_no_tokens_that_the_cluster_does_not_want(tmp_path: Path) -> None:
     published = manifests.cluster_settings(msgspec.structs.replace(CLUSTER, classic_tokens=False))["data"]
     learnt = token_discovery.worker_settings(published, SERVER, "m2")
-    wanted = control_plane_join.master_settings(learnt, SharedKeys(files={}, apiserver_port=6443))
+    wanted = control_plane_join.control_plane_settings(learnt, SharedKeys(files={}, apiserver_port=6443))
     assert not wanted.classic_tokens
     assert "--classic-tokens=false" in plan.controller_manager(wanted, Layout.of(tmp_path)).argv
 
@@ -226,7 +226,7 @@ async def test_a_certificate_for_another_name_is_explained(authority: Certificat
     server = await asyncio.start_server(lambda reader, writer: writer.close(), "127.0.0.1", 0, ssl=context)
     url = f"https://127.0.0.1:{server.sockets[0].getsockname()[1]}"
     api = RestClient(KubeConfig(url, authority.certificate_pem, token=TOKEN))
-    asked = Invitation(url, TOKEN, spki_hash(authority.certificate_pem))
+    asked = JoinTarget(url, TOKEN, spki_hash(authority.certificate_pem))
     try:
         with pytest.raises(SettingsError, match=r"--server: .*`skiff up --apiserver-name 127.0.0.1`"):
             await token_discovery.learn(api, asked, "w")
@@ -261,7 +261,7 @@ async def test_a_worker_follows_its_control_plane_to_another_address_only_with_p
     for name in token_discovery.FILES:
         write_private(layout.kubeconfigs / name, certificates.kubeconfig(SERVER, authority.certificate_pem, pair))
     worker = ClusterSettings(node_name="w", node_ip="10.0.0.2", role="worker", server=SERVER)
-    with pytest.raises(SettingsError, match=f"belongs to {SERVER}, and what answers at https://127.0.0.1:1 is not"):
+    with pytest.raises(SettingsError, match=f"belongs to {SERVER}, and what responds at https://127.0.0.1:1 is not"):
         await token_discovery.follow(worker, layout, "https://127.0.0.1:1", QuickClock())
     assert {KubeConfig.load(layout.kubeconfigs / name).server for name in token_discovery.FILES} == {SERVER}
     token_discovery.lead(layout.kubeconfigs / "kubelet.conf", "https://10.0.0.9:6443")

@@ -11,7 +11,13 @@ import pytest
 
 from component_base.pki import CertificateAuthority, Usage
 from skiff.cluster.config.settings import ClusterSettings, Layout
-from skiff.cluster.supervisor.control_plane_discovery import Lookout, _Ear, answer, question, understand
+from skiff.cluster.supervisor.control_plane_discovery import (
+    ControlPlaneDiscovery,
+    _DiscoveryProtocol,
+    answer,
+    question,
+    understand,
+)
 from tests.manual_clock import ManualClock
 
 CLUSTER, OTHER = "a" * 64, "b" * 64
@@ -31,7 +37,7 @@ class Wire(asyncio.DatagramTransport):
 def hear(data: bytes, own: str = OWN, sender: str = "10.0.0.2") -> tuple[list[tuple[bytes, object]], list[str]]:
     """What is answered, and which URLs are looked at."""
     heard: asyncio.Queue[str] = asyncio.Queue(8)
-    ear, wire = _Ear(CLUSTER, own, heard), Wire()
+    ear, wire = _DiscoveryProtocol(CLUSTER, own, heard), Wire()
     ear.connection_made(wire)
     ear.datagram_received(data, (sender, 5000))
     return wire.sent, [heard.get_nowait() for _ in range(heard.qsize())]
@@ -67,7 +73,7 @@ async def test_a_host_that_gets_its_address_late_looks_for_masters_then(tmp_path
     layout.pki.mkdir()
     (layout.pki / "ca.crt").write_text("a certificate")
     wanted = ClusterSettings(node_name="w", node_ip="192.0.2.1", role="worker", server="https://192.0.2.9:6443")
-    looking = asyncio.ensure_future(Lookout(wanted, layout, clock).run())
+    looking = asyncio.ensure_future(ControlPlaneDiscovery(wanted, layout, clock).run())
     while not clock._sleepers and not looking.done():  # noqa: ASYNC110 - it reads the certificate in a thread
         await asyncio.sleep(0.001)
     assert not looking.done()
@@ -90,5 +96,5 @@ async def test_a_worker_whose_masters_address_belongs_to_another_machine_looks_f
             wanted = ClusterSettings(
                 node_name="w", node_ip="127.0.0.1", role="worker", server=f"https://127.0.0.1:{port}"
             )
-            found[name] = await Lookout(wanted, layout, clock)._is_lost()
+            found[name] = await ControlPlaneDiscovery(wanted, layout, clock)._is_lost()
     assert found == {"ours": False, "other": True}

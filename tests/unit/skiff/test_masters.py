@@ -81,7 +81,7 @@ def test_a_certificate_key_that_cannot_be_one_is_refused_at_once(key: str) -> No
 
 def test_masters_share_the_port_of_the_apiserver(keys: SharedKeys) -> None:
     learned = msgspec.structs.replace(FIRST, node_name="m2", node_ip="10.0.0.2", role="worker")
-    made = control_plane_join.master_settings(learned, msgspec.structs.replace(keys, apiserver_port=7443))
+    made = control_plane_join.control_plane_settings(learned, msgspec.structs.replace(keys, apiserver_port=7443))
     assert (made.role, made.server, made.ports) == ("control-plane", "https://10.0.0.2:7443", Ports(apiserver=7443))
 
 
@@ -129,7 +129,7 @@ async def test_masters_that_join_at_the_same_time_know_each_others_names(monkeyp
     store.members.side_effect = [[first, silent]] * 5 + [[first, other]] * 2
     monkeypatch.setattr(etcd_members, "client", lambda *_: store)
     second = msgspec.structs.replace(FIRST, node_name="m2", node_ip="10.0.0.2")
-    joined = await etcd_members.enrol(second, Layout.of(Path("/s")), ("https://10.0.0.1:2379",), QuickClock())
+    joined = await etcd_members.add_learner(second, Layout.of(Path("/s")), ("https://10.0.0.1:2379",), QuickClock())
     assert joined.store_peers == {"m1": "https://10.0.0.1:2380", "m3": "https://10.0.0.3:2380"}
 
 
@@ -149,7 +149,7 @@ async def test_going_on_alone_does_not_leave_its_flag_behind_if_it_is_interrupte
     monkeypatch.setattr(etcd_members, "client", lambda *_: store)
     monkeypatch.setattr(launch, "replace_supervisor", replace_supervisor)
     with pytest.raises(asyncio.CancelledError):
-        await quorum.go_on_alone(FIRST, layout, QuickClock(), print)
+        await quorum.force_new_cluster(FIRST, layout, QuickClock(), print)
     assert forced == [True, False]
 
 

@@ -230,7 +230,7 @@ sys.exit(code)
 )
 def test_last_words(tmp_path: Path, log: str, said: str) -> None:
     (tmp_path / "log").write_text(f"server: before\n{log}")
-    assert launch.last_words(tmp_path / "log", since=len("server: before\n")) == said
+    assert launch.last_logged_error(tmp_path / "log", since=len("server: before\n")) == said
 
 
 async def test_a_program_that_does_not_exist_is_noted_and_tried_again(layout: Layout) -> None:

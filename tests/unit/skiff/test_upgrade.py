@@ -15,7 +15,7 @@ import pytest
 from component_base.clock import SystemClock
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.phases.upgrade import RefusedError, Upgrade
+from skiff.cluster.phases.upgrade import RolledBackError, Upgrade
 from skiff.cluster.supervisor import launch, status
 from tests.unit.skiff import small_supervisor
 
@@ -75,7 +75,7 @@ async def test_services_change_one_after_the_other_and_the_shim_last(layout: Lay
 
 
 async def test_all_go_back_if_one_does_not_get_ready(layout: Layout, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("skiff.cluster.phases.upgrade.MAX_DEATHS", 1)
+    monkeypatch.setattr("skiff.cluster.phases.upgrade.MAX_CRASHES", 1)
     plan(layout, "2", agent=service("2", "exit('it cannot start')"))
     said: list[str] = []
 
@@ -93,7 +93,7 @@ async def test_all_go_back_if_one_does_not_get_ready(layout: Layout, monkeypatch
 
     restoring = asyncio.ensure_future(earlier_returns())
     shim = running(layout)["cri_shim"]
-    with pytest.raises(RefusedError):
+    with pytest.raises(RolledBackError):
         await upgrade.run(after)
     await restoring
     assert "it cannot start" in said[-1]
@@ -125,6 +125,6 @@ async def test_a_repeated_upgrade_goes_back_to_the_earlier_version(layout: Layou
     """The supervisor that it finds is of the new version already."""
     await interrupted(layout)
     after = AsyncMock(side_effect=SettingsError("it fails"))
-    with pytest.raises(RefusedError) as refused:
+    with pytest.raises(RolledBackError) as refused:
         await Upgrade(small_supervisor.processes(None, layout), layout, SystemClock(), print).run(after)
     assert str(refused.value) == status.command_line(launch.supervisor_pid(layout))[0] == PYTHON["1"]

@@ -106,7 +106,7 @@ def test_a_stopped_master_shows_only_leaders_elsewhere(
     status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=[process]))
     shown = said("status", f"--state-dir={tmp_path}")
     assert "Connect call failed" not in shown
-    assert ("master-2" in shown) == ("LEADS" in shown) == bool(known)
+    assert ("master-2" in shown) == ("LEADER" in shown) == bool(known)
 
 
 def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -116,9 +116,9 @@ def test_missing_programs_are_named_with_their_packages(monkeypatch: pytest.Monk
 
 
 def test_status_says_what_is_wrong_with_the_store() -> None:
-    assert leaders.remark_on_store(3, [], []) == "members: 3"
-    assert leaders.remark_on_store(3, ["m1"], []) == "members: 3; no answer from m1"
-    assert "full: delete what is not needed" in leaders.remark_on_store(1, [], ["memberID:7 alarm:NOSPACE "])
+    assert leaders.etcd_remark(3, [], []) == "members: 3"
+    assert leaders.etcd_remark(3, ["m1"], []) == "members: 3; no response from m1"
+    assert "full: delete what is not needed" in leaders.etcd_remark(1, [], ["memberID:7 alarm:NOSPACE "])
 
 
 def unexplained(command: click.Command, context: click.Context) -> Iterator[str]:

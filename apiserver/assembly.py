@@ -15,10 +15,10 @@ from apiserver.admission.chain import Parts
 from apiserver.aggregation.parts import Aggregation
 from apiserver.authn import options as authn
 from apiserver.authn.chain import RequestAuthenticator
+from apiserver.authn.credential_guard import CredentialGuard
 from apiserver.authn.remembered import RememberedIdentities
 from apiserver.authn.revocation import Revocations, UnrevokedTokens
 from apiserver.authz import modes
-from apiserver.authz.credential_guard import CredentialGuard
 from apiserver.authz.rbac import Aggregator
 from apiserver.catalog import Catalog
 from apiserver.dashboard import front as dashboard

@@ -10,7 +10,7 @@ from component_base import logs, tasks
 from component_base.flags import Flag, FlagSet, Values, fail, parse_mapping
 from component_base.http2.host import Http2Host
 from component_base.rpc import RpcError, RpcService
-from cri_shim.groups import side_tasks
+from component_base.task_groups import side_tasks
 from cri_shim.image_service import ImageService
 from cri_shim.leftovers import remove_leftovers
 from cri_shim.runtime_service import RuntimeService

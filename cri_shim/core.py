@@ -15,7 +15,7 @@ from cri_shim.cni import CniClient
 from cri_shim.oci.oci_resources import HostTraits
 from cri_shim.records import ContainerRecord, Record, RecordFiles, SandboxRecord
 from cri_shim.settings import ShimSettings
-from cri_shim.streaming.spdy_session import put_newest
+from serving.streaming.spdy_session import put_newest
 from skiff_pb.cri import runtime_pb2 as cri
 
 logger = logging.getLogger(__name__)

@@ -10,10 +10,10 @@ from weakref import WeakKeyDictionary
 
 from component_base.clock import Clock
 from component_base.rpc import RpcError
+from component_base.task_groups import side_tasks
 from component_base.tasks import spawn, to_the_end
 from cri_shim.containerd_client import Containerd
 from cri_shim.core import Core, Running
-from cri_shim.groups import side_tasks
 from cri_shim.records import ContainerRecord
 from cri_shim.stdio.container_io import ContainerIO, Subscriber
 from cri_shim.stdio.fifos import ExecStreams, FifoReader, FifoWriter

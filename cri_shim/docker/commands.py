@@ -8,10 +8,10 @@ from collections.abc import Mapping, Sequence
 from functools import partial
 
 from component_base.rpc import Code, RpcError
+from component_base.task_groups import side_tasks
 from cri_shim.core import Core
 from cri_shim.docker.engine_api import Docker
 from cri_shim.docker.output import DockerOutput, Frames
-from cri_shim.groups import side_tasks
 from cri_shim.records import ContainerRecord
 from cri_shim.streaming.channels import CommandChannels
 

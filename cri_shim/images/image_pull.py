@@ -8,7 +8,7 @@ from typing import Protocol
 
 from component_base.locks import Locks
 from component_base.rpc import Code, RpcError
-from cri_shim.groups import side_tasks
+from component_base.task_groups import side_tasks
 from cri_shim.images.content_store import ContentStore
 from cri_shim.images.image_catalog import LOADED_LABEL, MANAGED_LABELS, choose_platform
 from cri_shim.images.image_documents import ImageManifest, parse

@@ -1,1 +1,1 @@
-"""The HTTP server for exec, attach and port-forward; the only place that parses SPDY/3.1 and the WebSocket channels."""
+"""The HTTP server for exec, attach and port-forward. The wire protocols are in `serving.streaming`."""

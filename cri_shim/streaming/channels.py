@@ -15,8 +15,8 @@ from functools import partial
 from typing import Any
 
 from component_base.rpc import RpcError
-from cri_shim.streaming.pipes import WebSocketPipe
-from cri_shim.streaming.spdy_session import Input, SpdySession, SpdyStream, put_newest
+from serving.streaming.pipes import WebSocketPipe
+from serving.streaming.spdy_session import Input, SpdySession, SpdyStream, put_newest
 from skiff_pb.cri import runtime_pb2 as cri
 
 SPDY_VERSIONS = ("v4.channel.k8s.io", "v3.channel.k8s.io", "v2.channel.k8s.io", "channel.k8s.io")

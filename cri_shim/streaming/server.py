@@ -23,8 +23,7 @@ from component_base.listening.guard import Guard
 from component_base.listening.heads import HeadError, StreamHead, read_head
 from component_base.listening.listener import Listener, start_stream_server
 from component_base.rpc import Code, RpcError
-from cri_shim.groups import side_tasks
-from cri_shim.streaming import port_forward
+from component_base.task_groups import side_tasks
 from cri_shim.streaming.channels import (
     SPDY_VERSIONS,
     WEBSOCKET_VERSIONS,
@@ -34,9 +33,10 @@ from cri_shim.streaming.channels import (
     status_bytes,
     websocket_channels,
 )
-from cri_shim.streaming.pipes import BytePipe, ConnectionPipe, WebSocketPipe
-from cri_shim.streaming.spdy_session import SpdySession
 from serving.byte_streams import CLIENT_LINGER_SECONDS, ClientStream
+from serving.streaming import port_forward
+from serving.streaming.pipes import BytePipe, ConnectionPipe, WebSocketPipe
+from serving.streaming.spdy_session import SpdySession
 
 logger = logging.getLogger(__name__)
 

@@ -10,11 +10,11 @@ from websockets.asyncio.client import ClientConnection
 from websockets.exceptions import ConnectionClosed, ConnectionClosedOK
 from websockets.typing import Subprotocol
 
-from cri_shim.groups import side_tasks
-from cri_shim.streaming.pipes import PIECE, write
-from cri_shim.streaming.port_forward import HALF_CLOSE, TUNNEL_PROTOCOL
-from cri_shim.streaming.spdy_client import ClientSession
+from component_base.task_groups import side_tasks
 from serving.byte_streams import Connection
+from serving.streaming.pipes import PIECE, write
+from serving.streaming.port_forward import HALF_CLOSE, TUNNEL_PROTOCOL
+from serving.streaming.spdy_client import ClientSession
 from skiff.ctl.failures import Failure
 from skiff.ctl.session import Session
 from skiff.ctl.streams import STDIN, V4, frame, opened, parse

@@ -24,7 +24,7 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketExce
 from websockets.typing import Subprotocol
 
 from apimachinery import Obj
-from cri_shim.groups import side_tasks
+from component_base.task_groups import side_tasks
 from kubeclient.rest import refusal
 from skiff.ctl.failures import Failure
 from skiff.ctl.session import Session

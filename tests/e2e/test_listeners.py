@@ -19,7 +19,6 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing, suppress
 from pathlib import Path
-from typing import Any
 from urllib.parse import urlsplit
 
 import dns.message
@@ -54,7 +53,7 @@ spec:
 """
 
 
-def speaking(protocol: str) -> Any:
+def speaking(protocol: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("endpoint", [one for one in ENDPOINTS if protocol in one.speaks], ids=str)
 
 

@@ -88,7 +88,9 @@ def _join_control_plane(run: Join) -> ClusterSettings:
         run.say(f"starting with this node's existing data, since it cannot join again: {error}")
         return intact
     if intact is not None and _has_same_ca(run):
-        is_member = intact.etcd_servers or asyncio.run(etcd_members.is_active(intact, run.layout, run.keys.members))
+        is_member = bool(intact.etcd_servers) or asyncio.run(
+            etcd_members.is_active(intact, run.layout, run.keys.members)
+        )
         if is_member:
             return intact
     workflow.run(CONTROL_PLANE, run)

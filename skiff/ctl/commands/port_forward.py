@@ -16,10 +16,10 @@ from apimachinery.errors import StatusError
 from component_base.listening.guard import Guard
 from component_base.listening.heads import HeadError, read_head
 from component_base.listening.listener import start_stream_server
-from cri_shim.streaming.pipes import reset
 from kubeclient.kubeconfig import KubeConfigError
 from serving.byte_streams import Connection, dial
 from serving.http_proxy import proxy_request
+from serving.streaming.pipes import reset
 from skiff.ctl.failures import Failure
 from skiff.ctl.forwarded_connection import forward_connection
 from skiff.ctl.options import command, names

@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 
-from component_base import mount_table
+from component_base import mount_table, mounting
 from component_base.http2.channel import Http2Channel
 from component_base.rpc import Code, RpcError
 from cri_shim.containerd_client import Containerd
@@ -40,7 +40,6 @@ from cri_shim.images.image_build import (
 )
 from cri_shim.images.image_load import ArchiveError
 from cri_shim.images.image_store import open_images
-from skiff.cluster.phases.teardown import unmount_below
 from skiff_pb.cri import runtime_pb2 as cri
 from skiff_pb.images import shared_pb2 as shared
 from tests.integration.cri_shim.node import Node
@@ -51,6 +50,12 @@ pytestmark = [
     pytest.mark.asyncio(loop_scope="session"),
     pytest.mark.skipif(shutil.which("docker-registry") is None, reason="docker-registry is not installed"),
 ]
+
+
+def unmount_below(directory: Path) -> None:
+    """Removes the mounts that buildah leaves in its storage."""
+    for point in mount_table.points_below(str(directory), mount_table.read()):
+        mounting.unmount(point)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="session")

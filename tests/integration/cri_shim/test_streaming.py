@@ -21,9 +21,9 @@ from websockets.protocol import State
 from websockets.uri import parse_uri
 
 from component_base.rpc import RpcError
-from cri_shim.streaming.pipes import ConnectionPipe
-from cri_shim.streaming.spdy_client import ClientSession
-from cri_shim.streaming.spdy_session import SpdyStream
+from serving.streaming.pipes import ConnectionPipe
+from serving.streaming.spdy_client import ClientSession
+from serving.streaming.spdy_session import SpdyStream
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.integration.cri_shim.node import Node, until
 

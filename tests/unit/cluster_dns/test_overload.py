@@ -14,7 +14,9 @@ from cluster_dns.overload import LoadShedder, queue_fill
 def test_queries_over_the_limits_are_not_parsed() -> None:
     usual = dns.message.make_query("example.org", "A", use_edns=0, pad=468)
     assert wire.parse(usual.to_wire()).edns == 0
-    options = dns.message.make_query("example.org", "A", options=[dns.edns.GenericOption(65001, b"")] * 20)
+    options = dns.message.make_query(
+        "example.org", "A", options=[dns.edns.GenericOption(dns.edns.OptionType.make(65001), b"")] * 20
+    )
     records = dns.message.make_query("example.org", "A")
     records.additional = [dns.rrset.from_text("a.", 1, "IN", "A", "192.0.2.1")] * 10
     for data in (options.to_wire(), records.to_wire(), usual.to_wire() + bytes(2000)):

@@ -11,10 +11,10 @@ from unittest.mock import Mock
 
 from cri_shim.containers.processes import Processes
 from cri_shim.core import Store
-from cri_shim.streaming.pipes import ConnectionPipe
-from cri_shim.streaming.port_forward import Connect, serve_spdy
-from cri_shim.streaming.spdy_client import ClientSession
-from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
+from serving.streaming.pipes import ConnectionPipe
+from serving.streaming.port_forward import Connect, serve_spdy
+from serving.streaming.spdy_client import ClientSession
+from serving.streaming.spdy_session import SpdySession, SpdyStream
 from tests.waiting import SECONDS
 
 

@@ -10,8 +10,8 @@ from typing import Any
 import pytest
 
 from cri_shim.streaming.channels import STDIN, WantedChannels, websocket_channels
-from cri_shim.streaming.spdy_client import ClientConnection
-from cri_shim.streaming.spdy_session import SpdySession
+from serving.streaming.spdy_client import ClientConnection
+from serving.streaming.spdy_session import SpdySession
 
 #: As many as may wait.
 PARTS = [b"%d," % number for number in range(64)]

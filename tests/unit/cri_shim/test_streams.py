@@ -16,8 +16,8 @@ from hypothesis import strategies as st
 from websockets.asyncio.client import connect
 from websockets.typing import Subprotocol
 
+from component_base.task_groups import side_tasks
 from cri_shim.core import BACKLOG, EventFeed
-from cri_shim.groups import side_tasks
 from cri_shim.streaming.channels import (
     STDOUT,
     CommandChannels,
@@ -26,10 +26,10 @@ from cri_shim.streaming.channels import (
     spdy_channels,
     status_bytes,
 )
-from cri_shim.streaming.pipes import ConnectionPipe
-from cri_shim.streaming.port_forward import serve_spdy
 from cri_shim.streaming.server import TOKEN_LIFETIME, StreamingServer, Ticket
-from cri_shim.streaming.spdy import (
+from serving.streaming.pipes import ConnectionPipe
+from serving.streaming.port_forward import serve_spdy
+from serving.streaming.spdy import (
     DICTIONARY,
     MAX_HEADER_BLOCK,
     SpdyConnection,
@@ -38,8 +38,8 @@ from cri_shim.streaming.spdy import (
     StreamOpened,
     StreamReset,
 )
-from cri_shim.streaming.spdy_client import ClientConnection, ClientSession
-from cri_shim.streaming.spdy_session import SpdySession
+from serving.streaming.spdy_client import ClientConnection, ClientSession
+from serving.streaming.spdy_session import SpdySession
 from skiff_pb.cri import runtime_pb2 as cri
 from tests.manual_clock import ManualClock
 from tests.waiting import until
@@ -221,7 +221,7 @@ async def test_a_port_forward_serves_more_connections_than_may_be_open_at_once(m
             pods.send(b"hello")
         return await asyncio.open_connection(sock=ours)
 
-    monkeypatch.setattr("cri_shim.streaming.spdy.MAX_STREAMS", 10)
+    monkeypatch.setattr("serving.streaming.spdy.MAX_STREAMS", 10)
     client, server = sessions()
     serving, reading = asyncio.create_task(serve_spdy(server, connect)), asyncio.create_task(client.run())
     async with asyncio.timeout(10):

@@ -14,9 +14,9 @@ from urllib.parse import urlsplit
 import pytest
 
 from cri_shim.streaming.channels import WantedChannels
-from cri_shim.streaming.pipes import reset
 from cri_shim.streaming.server import StreamingServer
 from serving.byte_streams import Connection
+from serving.streaming.pipes import reset
 from skiff.ctl.commands import port_forward
 from tests.manual_clock import ManualClock
 from tests.unit.skiff.ctl.test_streams import session_for

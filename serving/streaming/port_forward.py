@@ -9,10 +9,10 @@ import struct
 from asyncio import StreamReader, StreamWriter
 from collections.abc import Awaitable, Callable, Sequence
 
+from component_base.task_groups import side_tasks
 from component_base.tasks import first_of
-from cri_shim.groups import side_tasks
-from cri_shim.streaming.pipes import READ_SIZE, WebSocketPipe, reset, write
-from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
+from serving.streaming.pipes import READ_SIZE, WebSocketPipe, reset, write
+from serving.streaming.spdy_session import SpdySession, SpdyStream
 
 Connect = Callable[[int], Awaitable[tuple[StreamReader, StreamWriter]]]
 TUNNEL_PROTOCOL = "SPDY/3.1+portforward.k8s.io"

@@ -4,8 +4,8 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from cri_shim.streaming.pipes import READ_SIZE, BytePipe
-from cri_shim.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, StreamData, StreamOpened, StreamReset
+from serving.streaming.pipes import READ_SIZE, BytePipe
+from serving.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, StreamData, StreamOpened, StreamReset
 
 
 class Input:

@@ -4,9 +4,9 @@ import struct
 import zlib
 from collections.abc import Mapping
 
-from cri_shim.streaming.pipes import BytePipe
-from cri_shim.streaming.spdy import SYN_STREAM, SpdyConnection
-from cri_shim.streaming.spdy_session import SpdySession, SpdyStream
+from serving.streaming.pipes import BytePipe
+from serving.streaming.spdy import SYN_STREAM, SpdyConnection
+from serving.streaming.spdy_session import SpdySession, SpdyStream
 
 
 class ClientConnection(SpdyConnection):

@@ -60,7 +60,9 @@ def _remove(path: Path, mount_points: set[Path]) -> list[Path]:
     path = path.parent.resolve() / path.name
     if path in mount_points:
         return [path]
-    if any(point.is_relative_to(path) for point in mount_points):
+    # A bind mount onto itself, as ours is if its record was lost, shows no other data; remove_tree would skip it.
+    is_self_bind = str(path) in mount_table.self_binds(mount_table.read())
+    if is_self_bind or any(point.is_relative_to(path) for point in mount_points):
         return [kept for entry in list(path.iterdir()) for kept in _remove(entry, mount_points)]
     if path.is_symlink() or not path.is_dir():
         path.unlink(missing_ok=True)

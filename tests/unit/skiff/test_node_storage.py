@@ -172,6 +172,13 @@ def test_delete_does_not_cross_into_other_data(layout: Layout, tmp_path: Path, b
     assert node_state.load(layout).stage == "new"
 
 
+@pytest.mark.root
+def test_delete_empties_an_unrecorded_bind_mount_onto_itself(layout: Layout, bind: Bind) -> None:
+    bind(layout.kubelet, layout.kubelet)
+    removal.remove(layout)
+    assert list(layout.state.rglob("*")) == [layout.kubelet]
+
+
 def test_components_that_run_old_code_are_reported(layout: Layout) -> None:
     argv = [sys.executable, "-c", "print(flush=True); open(0).read()"]
     layout.run.mkdir()

@@ -134,6 +134,10 @@ class Budget:
         self._cpu.charge(seconds, now)
         self._iteration_seconds += max(0.0, seconds)
 
+    @property
+    def has_waiting_jobs(self) -> bool:
+        return bool(self._queues)
+
     def admit_job(self, now: float) -> bool:
         """Returns whether a job may run at once, and counts it if so."""
         self._schedule(0.0)

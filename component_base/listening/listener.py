@@ -19,6 +19,8 @@ log = logging.getLogger(__name__)
 BACKLOG = 1024
 #: A TLS client has so long to authenticate before a new connection can take its place, unless its address floods.
 GRACE_SECONDS = 3.0
+#: Without TLS, so many are accepted at once during a flood: the kernel's queue is not fair, but the budget is.
+_FLOOD_BATCH = 16
 StreamHandler = Callable[[asyncio.StreamReader, asyncio.StreamWriter, Guard], Awaitable[None]]
 
 
@@ -86,7 +88,8 @@ class Listener:
                 await self._wait_for_room()
             waiting.clear()
             try:
-                self._accept()
+                for _ in range(_FLOOD_BATCH if not self._has_tls and current_budget().has_waiting_jobs else 1):
+                    self._accept()
             except (BlockingIOError, ConnectionError):
                 continue
             except OSError as error:  # such as too many open files

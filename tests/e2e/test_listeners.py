@@ -21,6 +21,7 @@ from contextlib import ExitStack, closing, suppress
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import dns.exception
 import dns.message
 import dns.query
 import pytest
@@ -55,6 +56,15 @@ spec:
 
 def speaking(protocol: str) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("endpoint", [one for one in ENDPOINTS if protocol in one.speaks], ids=str)
+
+
+def _resolve_over_udp(query: dns.message.Message, host: str, port: int) -> dns.message.Message:
+    """Tries twice, as glibc does: the kernel drops datagrams that come faster than the server can read them."""
+    try:
+        return dns.query.udp(query, host, 5.0, port)
+    except dns.exception.Timeout:
+        print("\na normal DNS query had to be repeated", end="")
+        return dns.query.udp(query, host, TIMEOUT, port)
 
 
 class Node:
@@ -118,8 +128,11 @@ class Node:
         """Makes a request on a new connection, checks the response, and returns the seconds that it took."""
         (host, port), started = self.addresses[endpoint], time.monotonic()
         if "dns" in endpoint.speaks:
-            query = dns.query.udp if endpoint.transport == "udp" else dns.query.tcp
-            assert query(dns.message.make_query("cluster.local", "SOA"), host, TIMEOUT, port).answer
+            query = dns.message.make_query("cluster.local", "SOA")
+            if endpoint.transport == "tcp":
+                assert dns.query.tcp(query, host, TIMEOUT, port).answer
+            else:
+                assert _resolve_over_udp(query, host, port).answer
         elif endpoint.transport == "udp":
             self._discover_control_plane(host, port)
         else:

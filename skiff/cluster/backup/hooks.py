@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 import msgspec
 
 from apimachinery import Obj
-from component_base.flags import parse_duration
+from component_base.durations import parse_duration
 from component_base.http2.channel import RUNTIME_MESSAGE_BYTES, Http2Channel
 from component_base.logs import one_line
 from component_base.rpc import RpcError

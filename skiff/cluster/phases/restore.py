@@ -106,11 +106,10 @@ def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> l
             return ["the volumes are in place; repeat the original command with --keep-volumes to restore the rest"]
     if not has_source:
         raise SettingsError("name a backup file, or pass --repository; `skiff backup --list` shows the scheduled files")
+    phases: Sequence[Phase[Restore]] = NODE
     if options.namespace or options.volumes_only:
         settings.of(layout)
         phases = NAMESPACE if options.namespace else VOLUMES_ONLY
-    else:
-        phases = NODE
     context = Restore(layout, options, confirm, say)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))

@@ -16,14 +16,15 @@ import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
+from subprocess import DEVNULL, PIPE, STDOUT
 
 import pytest
 import yaml
 
 from cri_shim.images.built_in import TOOLBOX_IMAGE
-from lab.hosts import SKIFF, Host, Lan, connect, disconnect
+from lab.hosts import COMMAND_SECONDS, SKIFF, Host, Lan, connect, disconnect
 from skiff.cluster.config.settings import Layout
-from tests.e2e.cluster import eventually, kubectls
+from tests.e2e.cluster import PATIENCE, eventually, kubectls
 from tests.e2e.test_backup import APPLICATION
 
 pytestmark = pytest.mark.timeout(3600)
@@ -49,9 +50,9 @@ spec:
     - metadata: {name: data}
       spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 """
-#: 200,000 random rows of 1 KiB.
-FILL = """create table t as select n, (select string_agg(md5(random()::text || n || part), '')
-from generate_series(1, 32) part) from generate_series(1, 200000) n"""
+#: 200,000 different rows of 1 KiB.
+FILL = """create table t as select n, repeat(encode(sha512(random()::text::bytea), 'hex'), 8)
+from generate_series(1, 200000) n"""
 
 
 @pytest.fixture
@@ -75,10 +76,15 @@ def hosts() -> Iterator[list[Host]]:
 
 
 def skiff(host: Host, *words: str, code: int = 0) -> str:
-    done = host.skiff(*words, check=False)
-    print(f"{host.name}$ skiff {words[0]}\n{done.stdout}{done.stderr}", flush=True)
-    assert done.returncode == code, host.logs()
-    return done.stdout + done.stderr
+    """Runs a command and returns its output, which is also shown as it appears."""
+    print(f"{host.name}$ skiff {words[0]}", flush=True)
+    command, output = host.command("timeout", str(COMMAND_SECONDS * PATIENCE), SKIFF, *words), ""
+    with subprocess.Popen(command, stdin=DEVNULL, stdout=PIPE, stderr=STDOUT, text=True) as process:
+        for line in process.stdout or ():
+            print(line, end="", flush=True)
+            output += line
+    assert process.returncode == code, host.logs()
+    return output
 
 
 def own_cgroup(host: Host) -> str:

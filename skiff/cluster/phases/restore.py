@@ -277,7 +277,7 @@ def _report(context: Restore) -> None:
     context.say(f"node {config.node_name} with address {config.node_ip} is in {context.layout.state}")
     if absent := listed - present:
         context.say(
-            f"warning: {len(absent)} of {len(listed)} PersistentVolumes have no data in {context.volumes_directory}; "
+            f"{len(absent)} of {len(listed)} PersistentVolumes have no data on this node, but may have on others; "
             "on each node that has lost volumes, run `skiff restore --repository ... --volumes-only`"
         )
     context.say("volumes that are newer than the backup keep their data; see `skiff volumes list` on each node")

@@ -252,7 +252,7 @@ class Annotations:
         rate = int(self._read("limit-rps", _NUMBER, "0"))
         allowed = ranges.get("whitelist", ()) + ranges.get("allowlist", ())
         made = Admission(
-            () if "0.0.0.0/0" in allowed else allowed,
+            () if {"0.0.0.0/0", "::/0"} <= set(allowed) else allowed,
             ranges.get("denylist", ()),
             self._users(),
             self._read("auth-realm", r"[\w .,:!-]*"),

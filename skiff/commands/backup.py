@@ -15,9 +15,9 @@ from component_base.durability import make_directories
 from component_base.shared_trees import disk_usage
 from kubeclient.kubeconfig import KubeConfigError
 from skiff.cluster import workflow
-from skiff.cluster.backup import archive, catalog, datastore, journal, retention, schedules
+from skiff.cluster.backup import archive, catalog, datastore, journal, retention, schedules, worker_passwords
 from skiff.cluster.backup.node_backup import BackupRun
-from skiff.cluster.backup.restic import INCOMPLETE, Access, Restic
+from skiff.cluster.backup.restic import INCOMPLETE, Access, Restic, read_password
 from skiff.cluster.backup.schedules import RepositorySchedule, backup_lock
 from skiff.cluster.config import schedule, settings
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
@@ -58,6 +58,7 @@ PASSWORD_FILE = click.option(
 )
 @click.option("--list", "lists", is_flag=True, help="List the scheduled backup files, or the backups in --repository.")
 @click.option("--now", is_flag=True, help="Run this node's scheduled backup to its repository immediately.")
+@click.option("--worker-password", "worker", metavar="NODE", help="Print a worker's password, given the main one.")
 @click.option("--scheduled", is_flag=True, hidden=True, help="What the supervisor runs when a backup file is due.")
 def backup(
     file: Path | None,
@@ -68,12 +69,14 @@ def backup(
     keep: int,
     lists: bool,
     now: bool,
+    worker: str | None,
     scheduled: bool,
 ) -> None:
     """Back up the running cluster.
 
     FILE gets the datastore, keys and settings, unencrypted, but no volumes. A repository also gets this node's volumes
     and locally built images, incrementally and encrypted; run the command on every node that has volumes.
+    Never copy the main password to a worker: --worker-password prints one that opens only that worker's backups.
 
     Exit code 3 means that a backup was written, but lacks what the output names.
 
@@ -83,10 +86,13 @@ def backup(
     skiff backup --repository /mnt/nas/skiff --password-file pw --every 24h
     """
     layout, say = Layout.of(state_dir), Progress(SystemClock()).say
-    if sum(map(bool, (every, lists, now))) > 1 or (file and (repository or lists or now)) or (now and repository):
+    modes = sum(map(bool, (every, lists, now, worker)))
+    if modes > 1 or (file and (repository or lists or now or worker)) or (now and repository):
         stop("these options cannot be combined; see `skiff backup --help`", 2)
     try:
-        if now:
+        if worker is not None:
+            click.echo(worker_passwords.derive(read_password(password_file), worker))
+        elif now:
             exit_if_incomplete("backup", _run_repository_schedule(layout, say))
         elif repository and every == "never":
             with backup_lock(layout, say):
@@ -173,6 +179,7 @@ def _reload_schedules(layout: Layout) -> None:
 
 def _use_repository(layout: Layout, access: Access, every: str, keep: int, say: Say) -> None:
     config, restic = settings.of(layout), Restic(access, layout.backup_cache / "restic", say)
+    worker_passwords.check_owner(access.password, config.role, config.node_name)
     interval = _interval(every) if every else 0.0
     if Path(access.location).is_relative_to(storage.volumes_directory(layout)):
         stop("--repository: it must not be inside the volumes directory", 2)
@@ -181,7 +188,7 @@ def _use_repository(layout: Layout, access: Access, every: str, keep: int, say: 
             run = BackupRun(config, layout, restic, say)
             say(f"backup {run.run()[:8]} is in {access}")
             return exit_if_incomplete("backup", run.problems)
-        restic.snapshots(create=True)
+        worker_passwords.check_contents(access.password, catalog.parse(restic.snapshots(create=True)))
         schedules.save(layout, RepositorySchedule(access=access, every_seconds=interval, keep=keep))
     say(f"scheduled every {every}; the last {keep} are kept; the first one runs now")
     try:

@@ -23,9 +23,7 @@ from skiff.commands.token import ask, control_plane
 STILL_RUNNING = f"{PURGE} makes it leave from there, and --force locks it out from here"
 WORKER_HOLDS = """
 If {name} is in the wrong hands, replace the Secrets of its pods and the TLS keys of Ingresses and Gateways, and delete
-the join tokens that `skiff token list` shows. If it had the password of a control-plane node's backup repository, it
-can read the cluster's keys there: move the backups to a new repository with a new password, run `skiff certs rotate-ca`
-and `skiff certs rotate-encryption-key`, and replace the contents of all Secrets."""
+the join tokens that `skiff token list` shows. Revoke its access to the backup storage, too."""
 CONTROL_PLANE_HOLDS = """
 {name} still holds the CA keys, administrators' kubeconfigs, the ServiceAccount key, the encryption key and its copy of
 the datastore: whoever has its disk controls this cluster. If it is in the wrong hands, run `skiff certs rotate-ca`,

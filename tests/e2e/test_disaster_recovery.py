@@ -206,7 +206,11 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     deploy(first, worker)
     skiff(second, "backup", *repository, code=3)
     assert "PVC d/data-app-0 on node d has no current backup" in skiff(first, "backup", *repository, code=3)
-    skiff(worker, "backup", *repository)
+    assert "--worker-password d" in skiff(worker, "backup", *repository, code=1)
+    password = first.folder.parent / "worker-password"
+    password.write_text(first.skiff("backup", "--worker-password=d", repository[1]).stdout)
+    as_worker = repository[0], f"--password-file={password}"
+    skiff(worker, "backup", *as_worker)
     skiff(first, "backup", *repository)
     kubectl(first, "create", "configmap", "later")
     for host in (second, worker):
@@ -223,8 +227,8 @@ def test_three_control_plane_nodes_and_a_worker_keep_their_volumes(hosts: list[H
     assert b"later" not in kubectl(third, "get", "configmaps")
     assert [shell(first, "cat /data/file", host.name) for host in (second, worker)] == ["later", "later"]
 
-    skiff(worker, "restore", *repository, "--yes", code=1)
-    skiff(worker, "restore", *repository, "--overwrite-volumes")
+    skiff(worker, "restore", *as_worker, "--yes", code=1)
+    skiff(worker, "restore", *as_worker, "--overwrite-volumes")
     skiff(worker, "up")
     assert shell(first, "cat /data/file", worker.name) == "saved"
 

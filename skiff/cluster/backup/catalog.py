@@ -62,7 +62,7 @@ def parse(snapshots: Iterable[Mapping[str, Any]]) -> list[NodeBackup]:
         if all(name in tags and re.fullmatch(pattern, tags[name]) for name, pattern in _TAGS.items()):
             backup = NodeBackup(
                 id=snapshot["id"],
-                node=snapshot["hostname"],
+                node=snapshot.get("hostname", ""),
                 cluster_id=tags["cluster"],
                 time=float(tags["time"]),
                 has_datastore="datastore" in tags,

@@ -4,7 +4,7 @@ import asyncio
 import hashlib
 import os
 from collections.abc import Callable, Sequence
-from functools import partial
+from functools import cache, partial
 from pathlib import Path
 
 from apimachinery import Obj
@@ -13,7 +13,7 @@ from component_base.rpc import RpcError
 from component_base.shared_trees import deepest_first
 from kinds.parts import ages
 from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
-from skiff.cluster.backup import catalog, datastore, hooks, images, inventory, journal, retention
+from skiff.cluster.backup import catalog, datastore, hooks, images, inventory, journal, retention, worker_passwords
 from skiff.cluster.backup.catalog import CLUSTER_FILE, IMAGES, VOLUMES_TAG, NodeBackup
 from skiff.cluster.backup.restic import Restic
 from skiff.cluster.config import node_state
@@ -28,6 +28,7 @@ class BackupRun:
     """One backup. A failure of one pod, volume or image does not stop it, but is added to `problems`."""
 
     def __init__(self, config: ClusterSettings, layout: Layout, restic: Restic, say: Callable[[str], None]) -> None:
+        worker_passwords.check_owner(restic.access.password, config.role, config.node_name)
         self._config, self._layout, self._restic, self._say = config, layout, restic, say
         self._volumes = StandardVolumes(storage.volumes_directory(layout))
         self._cluster_id = (
@@ -51,6 +52,7 @@ class BackupRun:
         config, layout = self._config, self._layout
         # A schedule never creates a repository: it would do so on the root disk while the backup disk is unmounted.
         snapshots = self._restic.snapshots(create=not interval)
+        worker_passwords.check_contents(self._restic.access.password, catalog.parse(snapshots))
         has_datastore = config.role == "control-plane"
         if has_datastore:
             summary = datastore.save(config, layout, staging / CLUSTER_FILE, self._say)
@@ -120,20 +122,34 @@ class BackupRun:
     def _check_coverage(self, others: Sequence[Obj], backups: Sequence[NodeBackup]) -> None:
         """Accounts for each PersistentVolume that this backup does not contain."""
         now = SystemClock().now()
+        worker_backups = cache(self._worker_backups)
         for volume in others:
             name, title = volume["metadata"]["name"], f"PVC {ClaimRecord.of(volume)}"
             if not is_standard(volume):
                 self._say(f"warning: {title} is not backed up: it is not a `standard` volume")
             elif (node := inventory.node_of(volume)) == self._config.node_name:
                 self._report(f"lacks-{name}", [f"{title} has no directory {self._volumes.directory / name}"])
-            elif (backup := catalog.current_backup_of(name, backups, now)) is None:
+            elif (
+                backup := catalog.current_backup_of(name, backups, now)
+                or catalog.current_backup_of(name, worker_backups(node), now)
+            ) is None:
                 self.problems.append(
-                    f"{title} on node {node} has no current backup in this repository; run the same command there"
+                    f"{title} on node {node} has no current backup in this repository; run `skiff backup` there, "
+                    f"on a worker with the password that `skiff backup --worker-password {node}` prints here"
                 )
             elif backup.defects & {"hook-failed", "unreadable-files"}:
                 self.problems.append(f"{title}: the last backup of node {node} is incomplete; repeat it there")
             else:
                 self._say(f"{title} was backed up by node {node} {ages.human(max(0, now - backup.time))} ago")
+
+    def _worker_backups(self, node: str) -> list[NodeBackup]:
+        """Returns the backups in a worker's repository; none if it is missing or unreadable."""
+        try:
+            # Without a cache: the worker chooses its repository's ID, which names the cache directory.
+            return catalog.parse(Restic(self._restic.access.for_worker(node), None, self._say).snapshots())
+        except (SettingsError, ValueError) as error:
+            self._say(f"node {node} has no readable repository of its own: {error}")
+            return []
 
     def _store_volumes(self, claims: dict[str, str], pods: Sequence[Obj], parent: str) -> str:
         if not claims:

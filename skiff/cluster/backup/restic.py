@@ -12,6 +12,7 @@ from typing import Any
 import msgspec
 import orjson
 
+from skiff.cluster.backup import worker_passwords
 from skiff.cluster.backup.journal import DIES_WITH_PARENT
 from skiff.cluster.config.settings import SettingsError
 
@@ -22,7 +23,7 @@ PROGRESS_SECONDS = 5.0
 #: restic itself retries an unreachable server for up to 15 minutes.
 CONNECT_SECONDS = 120.0
 MAX_SECONDS = 7 * 86_400.0
-#: Pruning locks the repository exclusively, and all nodes share it.
+#: Pruning locks the repository exclusively, and all control-plane nodes share it.
 LOCK_ATTEMPTS, LOCK_PAUSE_SECONDS = 60, 10.0
 #: restic's exit code for a snapshot that lacks unreadable files.
 INCOMPLETE = 3
@@ -30,6 +31,14 @@ INCOMPLETE = 3
 
 class ResticError(SettingsError):
     """restic has failed; the text ends with its own message."""
+
+
+def read_password(file: Path | None) -> str:
+    """Returns the password from --password-file or the environment. Raises SettingsError, OSError."""
+    password = file.read_text().strip() if file else os.environ.get("RESTIC_PASSWORD", "")
+    if not password:
+        raise SettingsError("the repository needs a password: put it in a file and pass --password-file")
+    return password
 
 
 class Access(msgspec.Struct, frozen=True):
@@ -41,18 +50,24 @@ class Access(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, location: str, password_file: Path | None) -> "Access":
-        """Completes the flags from the environment. Raises SettingsError, OSError."""
-        password = password_file.read_text().strip() if password_file else os.environ.get("RESTIC_PASSWORD", "")
-        if not password:
-            raise SettingsError("--repository needs a password: put it in a file and pass --password-file")
+        """Completes the flags from the environment. Raises SettingsError, OSError.
+
+        A worker's password selects that worker's repository below `location`.
+        """
+        password = read_password(password_file)
         if location.startswith("s3://"):
             raise SettingsError("--repository: name the S3 endpoint as well, like s3:https://HOST/BUCKET")
         environment = {name: value for name, value in os.environ.items() if _BACKEND_VARIABLE.fullmatch(name)}
         if _BACKEND.match(location):
-            return cls(location, password, environment)
+            return cls(worker_passwords.location_for(location, password), password, environment)
         if re.match(r"\w+:", location):
             raise SettingsError("--repository: pass a directory, or a URL like s3:https://HOST/BUCKET")
-        return cls(os.path.abspath(location), password)
+        return cls(worker_passwords.location_for(os.path.abspath(location), password), password)
+
+    def for_worker(self, node: str) -> "Access":
+        """Returns the access to a worker's repository below this one. Raises SettingsError."""
+        password = worker_passwords.derive(self.password, node)
+        return Access(worker_passwords.location_for(self.location, password), password, self.environment)
 
     def __repr__(self) -> str:
         return re.sub(r"//[^/]*@", "//", self.location)

@@ -28,7 +28,7 @@ from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, S
 from skiff.cluster.host import preflight
 from skiff.cluster.host.probe import accepts
 from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import ca_rotation, certificates, encryption
+from skiff.cluster.pki import ca_rotation, certificates, encryption, revocation
 
 _DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
 
@@ -125,6 +125,8 @@ def prepare(backup: Unpacked, layout: Layout, node_ip: str, restore_keys: bool) 
         volumes_dir=(current or config).volumes_dir,
     )
     keeps_keys = is_same_cluster and not restore_keys and _has_intact_keys(layout)
+    if is_same_cluster and not keeps_keys:
+        revocation.local(layout)  # `moves` needs it, and must not fail after the node has stopped
     config = _stage_encryption(backup, config, layout, keeps_keys)
     if not config.etcd_servers:
         datastore.build_data_directory(config, backup.directory / STORE, backup.directory / "etcd")
@@ -141,6 +143,8 @@ def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
         old += [layout.pki / ENCRYPTION, layout.kubeconfigs / APISERVERS]
         new += [staged / KEYS / ENCRYPTION]
     else:
+        if plan.is_same_cluster:  # in another cluster, the same names are other users and nodes
+            revocation.merge_into(staged / KEYS, layout)
         old += [*_entries(layout.pki), *_entries(layout.kubeconfigs)]
         new += _entries(staged / KEYS)
     old = [path for path in (*old, layout.settings) if path.exists()]

@@ -19,7 +19,7 @@ from component_base.clock import SystemClock
 from component_base.rpc import RpcError
 from kubelet.volumes.standard import ClaimRecord, StandardVolumes, is_standard
 from skiff.cluster import workflow
-from skiff.cluster.backup import catalog, images, inventory, journal, namespace, restore, volume_data
+from skiff.cluster.backup import catalog, images, inventory, journal, namespace, restore, volume_data, worker_passwords
 from skiff.cluster.backup.catalog import CLUSTER_FILE, IMAGES, NodeBackup
 from skiff.cluster.backup.journal import Journal, Move
 from skiff.cluster.backup.namespace_plan import VOLUMES, Saved
@@ -92,6 +92,8 @@ def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> l
     storage.check_not_deleting(layout)
     current = restore.current_settings(layout)
     if current is not None and current.role == "worker" and options.repository:
+        if not worker_passwords.worker_of(options.repository.password):  # it may take over another worker's volumes
+            worker_passwords.check_owner(options.repository.password, current.role, current.node_name)
         options = replace(options, volumes_only=True)
     has_source = options.file or options.repository
     interrupted = journal.pending(layout)
@@ -122,6 +124,7 @@ def _fetch(context: Restore) -> None:
     if options.repository is not None:
         restic = context.restic = Restic(options.repository, staging / "cache", context.say)
         context.backups = catalog.parse(restic.snapshots())
+        worker_passwords.check_contents(options.repository.password, context.backups)
         source = context.source = _choose(context)
         context.say(f"backup {source.id[:8]} of node {source.node}, from {timestamps.format(source.time)}")
         if defects := source.defects - {"no-volumes"}:

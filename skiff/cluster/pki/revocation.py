@@ -7,6 +7,7 @@ an older datastore does not bring revoked credentials back.
 import asyncio
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 
 import httpx
 import msgspec
@@ -31,7 +32,17 @@ RESPONSE_SECONDS, APPLY_SECONDS = 5.0, 15.0
 
 def local(layout: Layout) -> RevocationList:
     """Returns this node's copy. Raises SettingsError if it is corrupt."""
-    path = layout.pki / FILE
+    return _read(layout.pki / FILE)
+
+
+def merge_into(directory: Path, layout: Layout) -> None:
+    """Adds this node's entries to the copy in a directory that will replace `pki`. Raises SettingsError, OSError."""
+    if ours := local(layout).entries:
+        merged = RevocationList((*_read(directory / FILE).entries, *ours))
+        write_private(directory / FILE, msgspec.json.encode(merged.entries))
+
+
+def _read(path: Path) -> RevocationList:
     try:
         return RevocationList(msgspec.json.decode(path.read_bytes(), type=list[Revocation]))
     except FileNotFoundError:

@@ -304,3 +304,12 @@ def test_a_typo_does_not_let_clients_set_the_headers_of_auth_url(headers: str, i
     assert filters.admission
     assert filters.admission.auth
     assert is_closed or filters.admission.auth.headers == ("x-user",)
+
+
+@pytest.mark.parametrize("family", ["0.0.0.0/0", "::/0"])
+def test_allowing_one_address_family_does_not_allow_the_other(family: str) -> None:
+    annotations = Annotations("a/app", nginx(allowlist_source_range=family), True, lambda key: {}, set())
+    filters = annotations.rule("", "prefix", RouteBackend("a", "app", ""), False).filters
+    assert filters
+    assert filters.admission
+    assert filters.admission.allowed == (family,)

@@ -124,6 +124,7 @@ CASES: list[tuple[dict[str, Any], list[tuple[str, dict[str, str], dict[str, Any]
         {"enable-cors": "true", "denylist-source-range": "127.0.0.0/8"},
         [("/", ORIGIN, {"status": 403, "access-control-allow-origin": "https://a.com"})],
     ),
+    ({"allowlist-source-range": "0.0.0.0/0"}, [("/", {}, {"status": 200})]),
     ({"allowlist-source-range": "10.0.0.0/8"}, [("/", {"x-forwarded-for": "10.0.0.1"}, {"status": 403})]),
     ({"whitelist-source-range": "10.0.0.0/99"}, [("/", {}, {"status": 503})]),
     (

@@ -74,7 +74,7 @@ def test_other_sites_get_no_answers_for_a_users_cookies() -> None:
     [
         ({}, path("/a/", kind="ImplementationSpecific"), ("PathPrefix", "/a"), {"backendRefs": [WEB]}),
         ({}, path("/a/", kind="Exact"), ("Exact", "/a/"), {"backendRefs": [WEB]}),
-        ({"whitelist-source-range": "0.0.0.0/0"}, path(), ("PathPrefix", "/"), {"backendRefs": [WEB]}),
+        ({"whitelist-source-range": "0.0.0.0/0,::/0"}, path(), ("PathPrefix", "/"), {"backendRefs": [WEB]}),
         ({}, path(port="http"), ("PathPrefix", "/"), {"backendRefs": [{"name": "web", "port": 81}]}),
         ({"rewrite-target": "/new"}, path("/a"), ("PathPrefix", "/a"), rewrite("ReplaceFullPath", "/new")),
         ({"rewrite-target": "/v/$2"}, path("/a(/|$)(.*)"), ("PathPrefix", "/a"), rewrite("ReplacePrefixMatch", "/v/")),

@@ -80,7 +80,7 @@ def tables(documents: Iterable[routes.RoutesDocument], folder: str) -> Tables:
     patterns: set[str] = set()
     first: dict[object, int] = {}
     for number, port in made.ports.items():
-        trusted = _trusted(port, claims[number])
+        trusted = _trusted(port, claims.get(number, []))
         made.twins[number] = first.setdefault((_content(port), lua(trusted)), number)
         if made.twins[number] != number:
             continue

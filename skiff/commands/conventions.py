@@ -9,6 +9,7 @@ import click
 
 from component_base.clock import Clock
 from skiff.cluster.config.settings import DEFAULT_STATE
+from skiff.cluster.supervisor import status
 
 
 class Progress:
@@ -30,6 +31,7 @@ def stop(sentence: str, code: int = 1) -> NoReturn:
 
 def _may_be_used(context: click.Context, _option: click.Parameter, directory: Path) -> Path:
     """Ends the command if only root may use or make the directory: what failed later would be harder to understand."""
+    directory = status.as_started(directory)
     if context.command.name in ("up", "join", "doctor"):
         return directory  # these commands say themselves what they need root for
     # Without permission to look into a directory, `exists` of a path below it is False.

@@ -20,15 +20,15 @@ from component_base.clock import SystemClock
 from component_base.durability import make_directories
 from component_base.pki import CertificateAuthority, spki_hash, write_private
 from kubeclient.kubeconfig import APISERVERS
-from skiff.cluster.backup import archive, datastore, journal
+from skiff.cluster.backup import archive, datastore, journal, volume_data
 from skiff.cluster.backup.archive import KEYS, OWN_ENCRYPTION, SETTINGS, STORE, ArchiveError, Summary
 from skiff.cluster.backup.journal import Move
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import preflight
+from skiff.cluster.host import preflight, storage
 from skiff.cluster.host.probe import accepts
 from skiff.cluster.membership import etcd_members
-from skiff.cluster.pki import ca_rotation, certificates, encryption, revocation
+from skiff.cluster.pki import ca_rotation, certificates, encryption, revocation, transaction
 
 _DATA_FLAGS = "etcd.data-dir", "etcd.wal-dir"
 
@@ -110,6 +110,12 @@ def prepare(backup: Unpacked, layout: Layout, node_ip: str, restore_keys: bool) 
         raise SettingsError("this host is a worker; restore the datastore on a control-plane node or on a new host")
     if current is not None and not current.etcd_servers:
         asyncio.run(_check_peers_are_down(current, layout))
+    # A mount would move aside with its parent, and cover the restored data after the next boot.
+    volume_data.reject_mount_points([path for path in _datastore_entries(layout) if not path.is_symlink()])
+    if layout.pki.exists():
+        # Completed later, an interrupted key rotation would overwrite the encryption keys that the backup needs.
+        with suppress(msgspec.DecodeError), transaction.locked(layout):
+            pass
     is_same_cluster = _is_same_cluster(backup, layout)
     # Another control-plane node may have written the backup, while volumes are bound to this node's name.
     config = current if current is not None and is_same_cluster else backup.config
@@ -138,7 +144,7 @@ def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
     """Returns the moves that apply the plan. The node must be stopped."""
     staged = plan.backup.directory
     settings.save(staged / SETTINGS, plan.config)
-    old, new = _entries(layout.etcd), _entries(staged / "etcd")
+    old, new = _datastore_entries(layout), _entries(staged / "etcd")
     if plan.keeps_keys:
         old += [layout.pki / ENCRYPTION, layout.kubeconfigs / APISERVERS]
         new += [staged / KEYS / ENCRYPTION]
@@ -158,6 +164,11 @@ def moves(plan: RestorePlan, layout: Layout) -> list[Move]:
 
 def _entries(directory: Path) -> list[Path]:
     return sorted(path for path in directory.glob("*") if path.name != "lost+found")
+
+
+def _datastore_entries(layout: Layout) -> list[Path]:
+    """Leaves out the owner's files on the datastore's disk: `skiff delete` removes whatever was moved aside."""
+    return [path for path in _entries(layout.etcd) if any(map(path.match, storage.DATASTORE_ENTRIES))]
 
 
 async def _check_peers_are_down(config: ClusterSettings, layout: Layout) -> None:

@@ -53,7 +53,7 @@ def download(restic: Restic, backup: NodeBackup, names: Sequence[str], staging: 
     volumes, moves = StandardVolumes(staging.parent), list[Move]()
     if not names:
         return moves
-    _reject_mount_points([volumes.directory / name for name in names])
+    reject_mount_points([volumes.directory / name for name in names])
     restic.restore(backup.volumes_snapshot, names, staging)
     for name in names:
         target = volumes.directory / name
@@ -79,7 +79,8 @@ def check_new_directory(old: Path, new: Path, layout: Layout) -> None:
     for path in new.glob("*"):
         if path.name not in _IGNORED and not _is_forwarding_link(path):
             raise SettingsError(f"{new} is not empty ({path.name}); choose an empty or new directory")
-    _reject_mount_points(_contents(old))
+    storage.check_not_shared(new)
+    reject_mount_points(_contents(old))
 
 
 def relocate(old: Path, staging: Path, say: Callable[[str], None]) -> list[Move]:
@@ -115,7 +116,8 @@ def _is_forwarding_link(path: Path) -> bool:
     return path.is_symlink() and path.name.startswith("pvc-") and path.readlink().name == path.name
 
 
-def _reject_mount_points(paths: Sequence[Path]) -> None:
+def reject_mount_points(paths: Sequence[Path]) -> None:
+    """Raises SettingsError if a filesystem is mounted at or below one of the paths."""
     table = mount_table.read()
     for path in paths:
         real = os.path.realpath(path)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from component_base import mount_table
 from component_base.shared_trees import remove_tree
+from kubeclient.agreements.node_folders import VOLUME_NAME
 from skiff.cluster.config.settings import Layout, SettingsError
 from skiff.cluster.host import record, storage
 
@@ -23,7 +24,8 @@ def remove(layout: Layout) -> list[Path]:
     for directory, patterns in _own_entries(layout).items():
         for pattern in patterns:
             for entry in list(directory.glob(pattern)):
-                if not entry.match("pvc-*_*"):  # local-path-provisioner's, as on a disk that k3s has used
+                # Other names are the owner's, or local-path-provisioner's on a disk that k3s has used.
+                if pattern != "pvc-*" or VOLUME_NAME.fullmatch(entry.name):
                     kept += _remove(entry, points)
     for part in (*layout.parts, layout.node_state):
         kept += _remove(part, points)
@@ -33,7 +35,7 @@ def remove(layout: Layout) -> list[Path]:
 def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:
     """Returns skiff's entries in the directories that may be a disk of their own, which may hold other data, too."""
     entries: dict[Path, tuple[str, ...]] = {
-        layout.etcd: ("member", "member.replaced-*", "lock"),
+        layout.etcd: storage.DATASTORE_ENTRIES,
         layout.containerd_root: ("io.containerd.*", "tmpmounts"),
         layout.kubelet: (
             "pods",
@@ -50,7 +52,8 @@ def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:
     }
     with contextlib.suppress(SettingsError):
         volumes = storage.volumes_directory(layout)
-        if str(volumes.resolve()) not in record.of_other_nodes(layout, record.VOLUMES):  # a copied node shares it
+        is_shared_with_copy = str(volumes.resolve()) in record.of_other_nodes(layout, record.VOLUMES)
+        if not (is_shared_with_copy or storage.other_hosts(volumes)):
             entries[volumes] = ("pvc-*", ".skiff-*", ".claims", ".trash", ".incoming")
     return entries
 

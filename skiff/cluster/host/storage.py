@@ -4,6 +4,7 @@ An unmounted disk looks like an empty directory, or uncovers an outdated copy. S
 cluster that reports itself healthy. All checks only read, and raise SettingsError with the way out.
 """
 
+import hashlib
 import os
 from pathlib import Path
 
@@ -15,8 +16,10 @@ from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, Settin
 from skiff.cluster.host import record
 
 FSTAB = Path("/etc/fstab")
-#: Distinguishes a volumes directory that has no volumes from a bare mount point.
+#: Distinguishes a volumes directory that has no volumes from a bare mount point. Lists the hosts that use it.
 VOLUMES_MARKER = ".skiff-volumes"
+#: Patterns of skiff's entries in the etcd data directory, which may be a disk that holds other data, too.
+DATASTORE_ENTRIES = "member", "member.replaced-*", "lock"
 ACCEPT = "`skiff up --accept-storage-changes`"
 REJOIN = "`skiff join --control-plane` with the flags that `skiff token create --control-plane` prints there"
 RECOVER = (
@@ -115,8 +118,39 @@ def accept(layout: Layout) -> None:
         directory = volumes_directory(layout)
         record.replace(layout, record.VOLUMES, str(directory.resolve()))
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        write_file(directory / VOLUMES_MARKER, b"skiff checks for this file to detect an unmounted disk.\n", 0o644)
+        try:
+            write_marker(directory, [*other_hosts(directory), _this_host()])
+        except OSError:
+            if not (directory / VOLUMES_MARKER).exists():  # a renamed host must start with a full disk, too
+                raise
         node_state.update(layout, has_volumes_directory=True)
+
+
+def other_hosts(directory: Path) -> list[str]:
+    """Returns the other hosts that have used a volumes directory, as on a NAS, and whose nodes were not deleted."""
+    lines = text_of(directory / VOLUMES_MARKER).splitlines()
+    return sorted({line.removeprefix("host: ") for line in lines if line.startswith("host: ")} - {_this_host()})
+
+
+def check_not_shared(directory: Path) -> None:
+    """Fails if another host uses this volumes directory."""
+    if hosts := other_hosts(directory):
+        raise SettingsError(
+            f"host {hosts[0]} keeps volumes in {directory}; each node needs its own directory. "
+            f"If that host is gone or was renamed, remove its line from {directory / VOLUMES_MARKER}"
+        )
+
+
+def write_marker(directory: Path, hosts: list[str]) -> None:
+    """Marks a volumes directory as used by these hosts."""
+    lines = ["skiff checks for this file to detect an unmounted disk.", *(f"host: {host}" for host in sorted(hosts))]
+    write_file(directory / VOLUMES_MARKER, "\n".join([*lines, ""]).encode(), 0o644)
+
+
+def _this_host() -> str:
+    """A replacement host may have the same name, and a cloned one the same ID, which machine-id(5) says to hash."""
+    machine = hashlib.sha256(f"skiff {text_of(Path('/etc/machine-id'))}".encode()).hexdigest()
+    return f"{os.uname().nodename} ({machine[:8]})"
 
 
 def restored(layout: Layout) -> None:

@@ -159,6 +159,11 @@ def _prepare_datastore(context: Restore) -> None:
             raise SettingsError("--volumes-dir is for a new host; `skiff volumes move` relocates existing volumes")
         volume_data.check_dedicated(options.volumes_dir)
         plan = replace(plan, config=msgspec.structs.replace(plan.config, volumes_dir=str(options.volumes_dir)))
+    elif plan.config.volumes_dir and not layout.settings.exists():
+        # On this host, the directory that the backup names may be somebody else's.
+        directory = Path(plan.config.volumes_dir)
+        if not (directory / storage.VOLUMES_MARKER).exists():
+            volume_data.check_dedicated(directory)
     context.plan = plan
     if restore.replaces_data(layout):
         what = "datastore" if plan.keeps_keys else "datastore, keys and settings"
@@ -224,7 +229,7 @@ def _apply(context: Restore) -> None:
         summary = plan.backup.summary if plan else None
         _complete(layout, journal.begin(layout, COMMAND, repr(context.options), moves, summary))
     if context.overwritten:
-        context.say("the overwritten data are kept for a day; see `skiff volumes list`")
+        context.say("the overwritten data are kept for a day unless the disk runs low; see `skiff volumes list`")
 
 
 def _complete(layout: Layout, begun: Journal) -> None:

@@ -190,8 +190,13 @@ def _remove_files(run: Teardown) -> None:
     with suppress(SettingsError):
         for point in storage.missing_mounts(layout):
             run.say(f"{point} is not mounted, so the data on that disk are not deleted")
+    volumes = storage.volumes_directory(layout)
     for kept in removal.remove(layout):
         run.say(f"{kept} stays mounted, with all files that are not skiff's")
+    if hosts := storage.other_hosts(volumes):
+        run.say(f"the volumes in {volumes} stay, since other hosts have used them: {', '.join(hosts)}")
+        with suppress(OSError):
+            storage.write_marker(volumes, hosts)
     record.remove(layout)
     with suppress(OSError):
         layout.state.rmdir()

@@ -8,6 +8,7 @@ from typing import Literal
 
 import msgspec
 
+from skiff.cluster.config.settings import DEFAULT_STATE, Layout
 from skiff.cluster.sandbox import LAUNCHER
 
 State = Literal["waiting", "starting", "ready", "backoff", "stopped"]
@@ -75,6 +76,20 @@ def command_line(pid: int) -> list[str]:
         return []
     words = os.fsdecode(text).split("\0") if text else []
     return words[4:] if words[1:3] == ["-m", LAUNCHER] else words
+
+
+def as_started(state: Path) -> Path:
+    """Returns the path under which the running supervisor knows this state directory, or else `state`.
+
+    Processes are recognized by their arguments. Through a symbolic link or `..`, a running node would seem stopped.
+    """
+    for layout in (Layout(state, state / "run", state / "log"), Layout.of(DEFAULT_STATE)):
+        with suppress(OSError, ValueError):
+            for argument in command_line(int(layout.supervisor_pid.read_text())):
+                flag, _, path = argument.partition("=")
+                if flag == "--state-dir" and state.samefile(path):
+                    return Path(path)
+    return state
 
 
 def find(matches: Callable[[list[str]], bool]) -> list[int]:

@@ -9,6 +9,7 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import click
 import pytest
 
 from component_base import mount_table
@@ -18,6 +19,7 @@ from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
 from skiff.cluster.host import mounts, record, removal, storage
 from skiff.cluster.phases import adoption, startup, teardown
 from skiff.cluster.supervisor import status
+from skiff.commands.conventions import STATE_DIR
 
 NODE = ClusterSettings(node_name="a", node_ip="192.0.2.1")
 WAL = "etcd/member/wal/0000000000000000-0000000000000000.wal"
@@ -190,3 +192,27 @@ def test_components_that_run_old_code_are_reported(layout: Layout) -> None:
         status.note(layout.status, status.ClusterStatus(supervisor_pid=0, started=0, processes=both))
         (finding,) = health.inspect_node(layout)
     assert finding.detail.endswith("old code is still running in kubelet")
+
+
+@pytest.mark.parametrize("is_shared", [False, True])
+def test_delete_keeps_volumes_that_another_host_uses(layout: Layout, tmp_path: Path, is_shared: bool) -> None:
+    nas = tmp_path / "nas"
+    rows, dump = touch(nas / "pvc-1/rows"), touch(nas / "pvc-1.tar.gz")
+    (nas / storage.VOLUMES_MARKER).write_text("host: other\n" if is_shared else "")
+    settings.save(layout.settings, ClusterSettings(node_name="a", volumes_dir=str(nas)))
+    storage.accept(layout)
+    teardown.DELETE[-1].run(teardown.Teardown(layout, print))
+    assert rows.exists() == is_shared
+    assert dump.exists()
+
+
+@pytest.mark.parametrize("alias", ["link", "state/../state"])
+def test_a_running_node_is_found_under_another_path(layout: Layout, tmp_path: Path, alias: str) -> None:
+    (tmp_path / "link").symlink_to(layout.state)
+    command = STATE_DIR(click.Command("any"))
+    argv = ["sh", "-c", "echo; read line", f"--state-dir={layout.state}"]
+    with subprocess.Popen(argv, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as supervisor:
+        assert supervisor.stdout is not None
+        supervisor.stdout.readline()
+        touch(layout.supervisor_pid).write_text(str(supervisor.pid))
+        assert command.make_context("any", [f"--state-dir={tmp_path / alias}"]).params["state_dir"] == layout.state

@@ -6,6 +6,7 @@ import errno
 import itertools
 import shutil
 import socket
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -21,7 +22,7 @@ from skiff.cluster.backup import archive, datastore, journal
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, Ports, SettingsError
 from skiff.cluster.host import storage
-from skiff.cluster.pki import certificates
+from skiff.cluster.pki import certificates, transaction
 
 WAL = "member/wal/0.wal"
 
@@ -203,3 +204,41 @@ def test_an_interrupted_move_of_volumes_resumes(template: Path, tmp_path: Path, 
 def test_volumes_do_not_move_among_other_files(node: Layout, tmp_path: Path) -> None:
     assert "is not empty" in skiff(node, "volumes", "move", tmp_path, code=1).output
     assert "inside the present" in skiff(node, "volumes", "move", node.default_volumes / "x", code=1).output
+
+
+def test_other_files_on_the_datastores_disk_stay(node: Layout, saved: Path) -> None:
+    write_private(node.etcd / "photos/1.jpg", b"photo")
+    skiff(node, "restore", saved, "--yes")
+    assert_restored(node)
+    assert (node.etcd / "photos/1.jpg").exists()
+
+
+@pytest.mark.root
+def test_a_mounted_wal_directory_is_not_moved_aside(node: Layout, saved: Path) -> None:
+    wal = (node.etcd / WAL).parent
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", wal], check=True)
+    try:
+        assert "is a mount point" in skiff(node, "restore", saved, "--yes", code=1).output
+    finally:
+        subprocess.run(["umount", next(node.before_restore.rglob("wal"), wal)], check=True)
+
+
+def test_an_interrupted_key_rotation_does_not_drop_the_backups_key(node: Layout, saved: Path) -> None:
+    pending = {f"pki/{ENCRYPTION}": (node.pki / ENCRYPTION).read_bytes()}
+    (node.pki / "journal.json").write_bytes(msgspec.json.encode(pending))
+    skiff(node, "restore", saved, "--yes")
+    with transaction.locked(node):
+        assert encryption_keys(saved.parent)[0] in encryption_keys(node.state)
+
+
+def test_a_new_host_keeps_its_own_directory_at_the_backups_volumes_path(node: Layout, tmp_path: Path) -> None:
+    write_private(tmp_path / "disk/photo", b"")
+    settings.save(node.settings, msgspec.structs.replace(settings.of(node), volumes_dir=str(tmp_path / "disk")))
+    files = {archive.SETTINGS: node.settings, archive.STORE: node.etcd / WAL}
+    archive.write_archive(tmp_path / "saved.tar", files, archive.Summary())
+    assert "has other files" in skiff(Layout.of(tmp_path / "new"), "restore", tmp_path / "saved.tar", code=1).output
+
+
+def test_volumes_are_not_moved_into_another_hosts_directory(node: Layout, tmp_path: Path) -> None:
+    write_private(tmp_path / "nas" / storage.VOLUMES_MARKER, b"host: other\n")
+    assert "its own directory" in skiff(node, "volumes", "move", tmp_path / "nas", code=1).output

@@ -24,8 +24,22 @@ PACKAGES := component_base apimachinery kinds kubeclient serving etcd_raft apise
 
 .PHONY: help setup up down test check test-unit test-integration test-browser test-kubectls test-e2e test-fresh fuzz hostile odd sim sim-long chaos chaos-node chaos-lab bench-controllers bench-cores bench-creates bench-idle bench-large bench-pods bench-proxy bench-sched bench-store compare lab-up lab-stop lab-shell lab-down test-lab test-autoscaling test-boot gateway-conformance test-csi test-dashboard test-docker test-upgrade test-container tutorial release release-packages release-images release-papers publish-image next check-workflows compatibility compiled critest kubernetes proto dashboard-libraries dev test-lessons test-first-pod test-envtest test-wheel test-wheel-cluster docs clean
 
+HELP_COMMON := up down dev setup test check test-unit docs clean help
+HELP_REST = $(filter-out $(HELP_COMMON),$(sort $(shell sed -nE 's/^([a-z0-9-]+):.*/\1/p' Makefile)))
+HELP_TESTS := test-% tutorial compare critest gateway-conformance
+HELP_FAULTS := chaos% sim% fuzz hostile odd
+HELP_RELEASE := release% publish-% next
+# Prints the title $(1), then the targets $(2) with their descriptions.
+help_group = echo '$(1):'; for target in $(2); do sed -n "s/^$$target:.*\#\# /  $$target\t/p" Makefile; done | expand -t 28; echo
+
 help:                 ## list the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:.*## /\t/' | expand -t 22
+	@$(call help_group,Common,$(HELP_COMMON))
+	@$(call help_group,Test suites,$(filter $(HELP_TESTS),$(HELP_REST)))
+	@$(call help_group,Simulation and fault injection,$(filter $(HELP_FAULTS),$(HELP_REST)))
+	@$(call help_group,Multi-node labs,$(filter lab-%,$(HELP_REST)))
+	@$(call help_group,Benchmarks,$(filter bench-%,$(HELP_REST)))
+	@$(call help_group,Release,$(filter $(HELP_RELEASE),$(HELP_REST)))
+	@$(call help_group,Maintenance,$(filter-out $(HELP_TESTS) $(HELP_FAULTS) $(HELP_RELEASE) lab-% bench-%,$(HELP_REST)))
 
 setup: .venv/.ready   ## .venv, Python dependencies and (as root on Debian or Ubuntu) containerd, runc, nftables, CNI plugins
 	@bash deploy/setup/system-packages.sh
@@ -77,16 +91,16 @@ hostile: .venv/.ready            ## N (1000) hostile clients of each kind on eve
 	HOSTILE_N=$(or $(N),1000) HOSTILE_MIXED=$(MIXED) $(PYTEST) -q -s -o faulthandler_timeout=0 $(if $(ONLY),-k '$(ONLY)') \
 		tests/e2e/test_listeners.py tests/integration/apiserver/test_hostile_clients.py
 
-odd: .venv/.ready                ## N (2000) valid but odd objects on played nodes, or ON=nodes with containers (root): an application must work beside them; SEED=n replays a run
+odd: .venv/.ready                ## N (2000) valid but odd objects on simulated nodes, or ON=nodes with containers (root): an application must work beside them; SEED=n replays a run
 	$(PY) -m tests.odd $(if $(N),--n $(N)) $(if $(SEED),--seed $(SEED)) $(if $(ON),--on $(ON))
 
-sim: .venv/.ready                ## the store in one process on virtual time; SEED=n replays one run
+sim: .venv/.ready                ## the datastore in one process on virtual time; SEED=n replays one run
 	SIM_SEED=$(SEED) $(PYTEST) -q -n 2 tests/sim
 
-sim-long: .venv/.ready           ## the same over many more seeds
+sim-long: .venv/.ready           ## `sim` with many more seeds
 	SIM_SEEDS=20000 $(PYTEST) -q -n 2 -o faulthandler_timeout=0 tests/sim
 
-test-integration: .venv/.ready   ## several services together, real sockets and processes
+test-integration: .venv/.ready   ## several components together, real sockets and processes
 	$(PYTEST) -q -n 2 --dist loadfile tests/integration tests/odd
 
 test-lessons: .venv/.ready       ## each lesson of `skiffctl learn`: scene, solution, check, and what is left behind (a part of test-integration)
@@ -120,7 +134,7 @@ test-first-pod:       ## a stopwatch from a newly installed Debian to the first 
 chaos: .venv/.ready              ## kill -9, full disks, partitions, against hosts the suite makes itself
 	$(PYTEST) -q -s -o faulthandler_timeout=0 tests/chaos
 
-chaos-node: .venv/.ready         ## pods come and go while the services of their node are killed, for N seconds (300; root); SEED=n
+chaos-node: .venv/.ready         ## pods come and go while the components of their node are killed, for N seconds (300; root); SEED=n
 	SKIFF_TEST_SOAK=$(or $(N),300) SEED=$(SEED) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_soak.py
 
 .PHONY: chaos-lifecycle chaos-lifecycle-short
@@ -128,41 +142,41 @@ chaos-lifecycle: .venv/.ready    ## N (100) random steps of up, down, power loss
 	$(PY) -m tests.chaos.lifecycle $(STEPS) $(if $(N),--steps $(N)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(NODES),--nodes $(NODES)) $(if $(SKIFF),--skiff $(SKIFF))
 
-chaos-lifecycle-short: .venv/.ready  ## a few fixed steps of the same, as a part of `make test` (root)
+chaos-lifecycle-short: .venv/.ready  ## a few fixed steps of chaos-lifecycle, as a part of `make test` (root)
 	$(PYTEST) -q -o faulthandler_timeout=0 tests/chaos/lifecycle
 
 chaos-lab: LAB = stacked
 chaos-lab: .venv/.ready          ## breaks the lab LAB (stacked, full, masters, workers) in every way while clients use it, and prints how long these wait (root, 20 minutes); ONLY=masters, stores or workers
 	$(PY) -m tests.chaos $(LAB) $(ONLY)
 
-bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, or SERVICES Deployments with a Service each; beside upstream's (UPSTREAM=folder of its programs)
+bench-controllers: .venv/.ready   ## a Deployment of CONTROLLED pods (1000) created, rolled over, deleted, or SERVICES Deployments with a Service each; compared with upstream's (UPSTREAM=directory of its binaries)
 	$(PY) -m bench controllers --pods $(or $(CONTROLLED),1000) --services $(or $(SERVICES),0) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 cores, of which two real ones are enough (as root), beside upstream's (UPSTREAM=folder)
+bench-cores: .venv/.ready         ## creates and gets in a second with 1 and 8 cores, of which two real ones are enough (as root), compared with upstream's (UPSTREAM=directory)
 	$(PY) -m bench cores $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-creates: compiled           ## ConfigMaps, pods and Secrets created through a running control plane, beside upstream's (UPSTREAM=folder; 4 minutes), or WORKERS=2 beside one, and beside two planes
+bench-creates: compiled           ## ConfigMaps, pods and Secrets created through a running control plane, compared with upstream's (UPSTREAM=directory; 4 minutes), or WORKERS=2 beside one, and beside two planes
 	$(PY) -m bench creates $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(WORKERS),--workers $(WORKERS))
 
-bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, beside upstream's (UPSTREAM=folder; 2 minutes)
+bench-pods: compiled              ## 15,000 pods: their creation, memory, lists, a restart of the apiserver, compared with upstream's (UPSTREAM=directory; 2 minutes)
 	$(PY) -m bench pods $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
 bench-proxy: .venv/.ready         ## what a change costs a node with up to 10,000 Services, 3000 NetworkPolicies and 1000 Ingresses, and its requests beside nginx (as root)
 	$(PY) -m bench proxy
 
-bench-sched: .venv/.ready         ## pods bound in a second on NODES nodes (1000) beside upstream's scheduler (UPSTREAM=folder of its programs)
+bench-sched: .venv/.ready         ## pods bound in a second on NODES nodes (1000) compared with upstream's scheduler (UPSTREAM=directory of its binaries)
 	$(PY) -m bench sched --nodes $(or $(NODES),1000) --pods $(or $(SCHED_PODS),3000) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-idle: .venv/.ready          ## CPU, memory and disk (as root) of a control plane without work, fresh and after use, beside upstream's (UPSTREAM=folder; 10 minutes)
+bench-idle: .venv/.ready          ## CPU, memory and disk (as root) of a control plane without work, fresh and after use, compared with upstream's (UPSTREAM=directory; 10 minutes)
 	$(PY) -m bench idle $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-bench-store: compiled            ## our store beside etcd (Debian's, or in the folder UPSTREAM), 1 and 3 members, ratios and budgets (5 minutes)
+bench-store: compiled            ## our datastore compared with etcd (Debian's, or in the directory UPSTREAM), 1 and 3 members, ratios and budgets (5 minutes)
 	$(PY) -m bench store $(if $(UPSTREAM),--beside $(UPSTREAM))
 
-bench-large: .venv/.ready         ## requests, pods and services with NODES (500 1000 2000) played nodes, each with its Lease, its watch, and PODS lasting pods; PROXIES=1: and a watch of endpoints; QUIET=1: only Leases change; FOR=900: seconds, to meet snapshots and compactions; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
+bench-large: .venv/.ready         ## requests, pods and components with NODES (500 1000 2000) simulated nodes, each with its Lease, its watch, and PODS lasting pods; PROXIES=1: and a watch of endpoints; QUIET=1: only Leases change; FOR=900: seconds, to meet snapshots and compactions; beside UPSTREAM; SLOWER=4: on two cores without the load (root)
 	$(PY) -m bench large --nodes $(or $(NODES),500 1000 2000) $(if $(PODS),--pods-per-node $(PODS)) $(if $(SLOWER),--slower $(SLOWER)) $(if $(PROXIES),--proxies) $(if $(QUIET),--quiet) $(if $(FOR),--seconds $(FOR)) $(if $(UPSTREAM),--upstream $(UPSTREAM))
 
-test-envtest: .venv/.ready       ## Go projects' tests in the folder SOURCES on the programs of `skiff envtest`, and on upstream's in UPSTREAM; ONLY=pattern, TURNS=n (needs Go)
+test-envtest: .venv/.ready       ## Go projects' tests in the directory SOURCES on the programs of `skiff envtest`, and on upstream's in UPSTREAM; ONLY=pattern, TURNS=n (needs Go)
 	$(PY) -m tests.integration.solo.go_suites $(SOURCES) $(if $(UPSTREAM),--upstream $(UPSTREAM)) $(if $(ONLY),--only '$(ONLY)') $(if $(TURNS),--turns $(TURNS))
 
 test-wheel: .venv/.ready         ## an operator's test in a new environment with nothing but the wheel, as an ordinary user (a minute)
@@ -177,7 +191,7 @@ test-hardened: .venv/.ready       ## the sample application, healing and joining
 test-wheel-cluster: .venv/.ready  ## `skiff up` in a new environment with nothing but the wheel, with pods (root, two minutes)
 	@bash deploy/setup/test-wheel.sh cluster
 
-compare: .venv/.ready            ## N requests (10000) to our apiserver and to upstream's in the folder UPSTREAM; prints what differs
+compare: .venv/.ready            ## N requests (10000) to our apiserver and to upstream's in the directory UPSTREAM; prints what differs
 	$(PY) -m compare $(UPSTREAM) $(if $(SEED),--seed $(SEED)) $(if $(N),--n $(N)) $(if $(ONLY),--only $(ONLY))
 
 lab-up: setup         ## a cluster of several hosts: LAB=single, workers, stacked, masters, full or etcd; WORKERS=n; HOSTS=containers or namespaces
@@ -192,7 +206,7 @@ lab-shell:            ## a shell on HOST of a lab of HOSTS=namespaces
 lab-down:             ## remove the lab with its data
 	@$(LAB_HOSTS) down $(LAB)
 
-test-lab: setup       ## a lab as a test: LAB=workers loses a worker, LAB=full a master; HOSTS=namespaces moves all to other addresses (2 to 8 minutes)
+test-lab: setup       ## a lab as a test: LAB=workers loses a worker, LAB=full a control-plane node; HOSTS=namespaces moves all to other addresses (2 to 8 minutes)
 	HOSTS=$(HOSTS) SKIFF_TEST_LAB=$(LAB) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_lab.py
 
 .PHONY: test-streams test-unreliable-storage
@@ -215,7 +229,7 @@ test-backup: .venv/.ready         ## PostgreSQL with 200 MB is backed up to S3 a
 	@[ -d $(TOOLS) ] || micromamba create -y -q -p $(abspath $(TOOLS)) -c conda-forge postgresql seaweedfs
 	SKIFF_TEST_BACKUP=$(abspath $(TOOLS)) $(PYTEST) -q -s -o faulthandler_timeout=0 tests/e2e/test_disaster_recovery.py $(if $(ONLY),-k '$(ONLY)')
 
-test-csi: .venv/.ready            ## SOURCES=folder of kubernetes-csi's repositories: its sidecars and its driver on a cluster (root, five minutes)
+test-csi: .venv/.ready            ## SOURCES=directory of kubernetes-csi's repositories: its sidecars and its driver on a cluster (root, five minutes)
 	SKIFF_TEST_CSI=$(SOURCES) $(PYTEST) -q -o faulthandler_timeout=0 tests/e2e/test_csi_drivers.py
 
 test-boot: setup                 ## systemd starts a cluster after a loss of power, in namespaces of its own (root, systemd, two minutes)
@@ -226,12 +240,12 @@ test-software: .venv/.ready       ## other people's programs, JOBS (2) at a time
 	SKIFF_TEST_SOFTWARE=$(SOURCES) $(PYTEST) -q -s -n $(or $(JOBS),2) --dist worksteal -o faulthandler_timeout=0 \
 		tests/e2e/software $(if $(ONLY),-k '$(ONLY)')
 
-test-dashboard: .venv/.ready      ## the dashboard's buttons, logs, terminal and plots on real containers (root, two minutes); PICTURES=folder
+test-dashboard: .venv/.ready      ## the dashboard's buttons, logs, terminal and plots on real containers (root, two minutes); PICTURES=directory
 	SKIFF_TEST_DASHBOARD=1 SKIFF_PICTURES=$(PICTURES) $(PYTEST) -q tests/e2e/test_dashboard.py
 
 # The last two releases; until there are two, a commit stands for one.
 FROM ?= $(shell { git tag --list 'v*' --sort=-version:refname; echo 50889c59; } | head -n 2)
-test-upgrade: .venv/.ready        ## clusters of earlier versions change to this one: FROM=tags, commits or folders, else the last two releases (root, ten minutes)
+test-upgrade: .venv/.ready        ## clusters of earlier versions change to this one: FROM=tags, commits or directorys, else the last two releases (root, ten minutes)
 	@for earlier in $(FROM); do \
 	  folder=$$earlier; [ -d "$$folder" ] || folder=build/earlier/$$earlier; \
 	  [ -d "$$folder" ] || { mkdir -p "$$folder" && git archive "$$earlier" | tar -x -C "$$folder"; } || exit; \
@@ -280,14 +294,14 @@ build/release-tools/.ready: requirements/release.txt
 	build/release-tools/bin/pip install -q --disable-pip-version-check --no-deps --require-hashes -r requirements/release.txt
 	@touch $@
 
-release-packages: .venv/.ready build/release-tools/.ready   ## a part of it: the source archive, and wheels for the Python of .venv
+release-packages: .venv/.ready build/release-tools/.ready   ## release step: the source archive, and wheels for the Python of .venv
 	@bash deploy/setup/system-packages.sh compiler
 	@bash deploy/release/packages.sh $(VERSION) $(ADDRESS) $(IMAGE)
 
-release-images: build/release-tools/.ready   ## a part of it: the node image for x86_64 and arm64; BASE=IMAGE is what it stands on
+release-images: build/release-tools/.ready   ## release step: the node image for x86_64 and arm64; BASE=IMAGE is what it stands on
 	@BASE=$(BASE) PLATFORMS="$(PLATFORMS)" bash deploy/release/images.sh $(VERSION)
 
-release-papers: build/release-tools/.ready   ## a part of it: licences, bill of materials, notes, checksums
+release-papers: build/release-tools/.ready   ## release step: licences, bill of materials, notes, checksums
 	@image=$$(buildah from skiff.local/release:$(VERSION)-amd64) && \
 	build/release-tools/bin/python deploy/release/papers.py $(VERSION) "$$(buildah mount $$image)" $(ADDRESS); made=$$?; \
 	buildah rm $$image >/dev/null; exit $$made
@@ -320,7 +334,7 @@ next: .venv/.ready    ## after a release: note what it had, and begin VERSION in
 docs:                 ## the documentation as a site: build/site/index.html
 	@bash deploy/docs/build.sh
 
-compiled: .venv/.ready           ## the store's hot modules as machine code: a fifth less CPU (two minutes)
+compiled: .venv/.ready           ## the datastore's hot modules as machine code: a fifth less CPU (two minutes)
 	@bash deploy/setup/system-packages.sh compiler
 	@$(PY) -P deploy/setup/compile_modules.py
 

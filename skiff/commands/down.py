@@ -9,7 +9,7 @@ import click
 from component_base.clock import SystemClock
 from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout
-from skiff.cluster.host import directories, preflight, record, storage, systemd
+from skiff.cluster.host import directories, preflight, record, removal, storage, systemd
 from skiff.cluster.membership import etcd_members
 from skiff.cluster.phases import teardown
 from skiff.cluster.supervisor import launch
@@ -86,11 +86,14 @@ def deletion_summary(layout: Layout) -> list[str]:
     wanted = teardown.readable_settings(layout)
     lines = [_cluster(wanted, layout)]
     volumes = [path for path in storage.volumes_directory(layout).glob("pvc-*") if path.is_dir()]
-    if volumes:
+    keeps_volumes = removal.keeps_volumes(layout)
+    if volumes and not keeps_volumes:
         count = "1 volume" if len(volumes) == 1 else f"{len(volumes)} volumes"
         lines.append(f"the data of pods: {count}{_size(volumes[0].parent)} in {volumes[0].parent}")
+    trash = storage.volumes_directory(layout) / ".trash"
+    if any(trash.glob("*")) and not keeps_volumes:
+        lines.append(f"deleted volumes that could still be recovered, in {trash}")
     for title, directory in (
-        ("deleted volumes that could still be recovered", storage.volumes_directory(layout) / ".trash"),
         ("the scheduled backups", layout.auto_backups),
         ("what restores have moved aside", layout.before_restore),
     ):

@@ -187,6 +187,7 @@ def _relocate(layout: Layout, directory: Path, say: workflow.Say) -> None:
 
     storage.check_mounts(layout)
     if (interrupted := journal.pending(layout)) and interrupted.subject == str(directory):
+        volume_data.check_resumable(directory, layout)
         return journal.complete(layout, interrupted, finish)
     old = _open(layout).directory
     if directory.resolve() == old.resolve():

@@ -13,8 +13,9 @@ from skiff.cluster.backup import journal
 from skiff.cluster.backup.catalog import NodeBackup
 from skiff.cluster.backup.journal import Move
 from skiff.cluster.backup.restic import Restic
+from skiff.cluster.config import settings
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import storage
+from skiff.cluster.host import record, storage
 
 #: Inside the volumes directory, so that a complete volume appears by a rename.
 STAGING = ".incoming"
@@ -28,9 +29,10 @@ def make_private(directory: Path) -> None:
 
 
 def check_dedicated(directory: Path) -> None:
-    """Raises SettingsError if a directory has other contents than volumes, since it is about to be made private."""
+    """Raises SettingsError if a directory holds more than skiff's volumes: it is made private, and later emptied."""
+    is_ours = any((directory / name).exists() for name in (storage.VOLUMES_MARKER, ".claims"))
     for path in directory.glob("*"):
-        if path.name not in (*_IGNORED, ".claims", ".trash") and not path.name.startswith("pvc-"):
+        if path.name not in (*_IGNORED, ".claims", ".trash") and not (is_ours and path.name.startswith("pvc-")):
             raise SettingsError(f"--volumes-dir: {directory} has other files ({path.name}); name a new subdirectory")
 
 
@@ -81,6 +83,14 @@ def check_new_directory(old: Path, new: Path, layout: Layout) -> None:
             raise SettingsError(f"{new} is not empty ({path.name}); choose an empty or new directory")
     storage.check_not_shared(new)
     reject_mount_points(_contents(old))
+
+
+def check_resumable(new: Path, layout: Layout) -> None:
+    """Raises SettingsError if the target of an interrupted move is gone, since resuming deletes the sources."""
+    # The staging directory is removed only after the settings name the new directory and its disk is recorded.
+    is_recorded = str(new.resolve()) in record.names(layout, record.VOLUMES) or not settings.of(layout).pods
+    if not ((new / STAGING).is_dir() or (is_recorded and storage.volumes_directory(layout) == new)):
+        raise SettingsError(f"the data already moved to {new} are missing; mount its disk and run this again")
 
 
 def relocate(old: Path, staging: Path, say: Callable[[str], None]) -> list[Move]:

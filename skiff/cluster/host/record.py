@@ -19,6 +19,8 @@ MOUNT, LINK, NFT_TABLE = "mount", "link", "nft-table"
 LABELLED = "labelled"
 #: Facts: the node's name once it belongs to a cluster, the owner's mount points that hold its data, and its volumes.
 NODE, REQUIRED_MOUNT, VOLUMES = "node", "required-mount", "volumes-directory"
+#: What the owner had in a custom state directory before the node existed, as percent-encoded relative paths.
+PREEXISTING = "preexisting"
 
 Entries = dict[str, list[str]]
 

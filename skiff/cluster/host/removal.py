@@ -3,12 +3,53 @@
 import contextlib
 import os
 from pathlib import Path
+from urllib.parse import quote, unquote
 
 from component_base import mount_table
 from component_base.shared_trees import remove_tree
 from kubeclient.agreements.node_folders import VOLUME_NAME
+from skiff.cluster.config import node_state
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import record, storage
+from skiff.cluster.host import directories, record, storage
+
+
+def record_preexisting(layout: Layout) -> None:
+    """Records what the owner has under names like `log` or `builds` before a node is created, so that it is kept."""
+    if layout.settings.exists() or directories.are_left(layout) or node_state.load(layout).stage != "new":
+        return
+    if record.names(layout, record.NODE):  # these are the remains of a damaged node
+        return
+    entries = {entry for part in layout.parts for entry in part.glob("*")}
+    entries -= {layout.run / "backup.lock", layout.pki / "outside-etcd"}  # commands create these first
+    if names := [quote(os.fsencode(entry.relative_to(layout.state))) for entry in entries]:
+        record.add(layout, record.PREEXISTING, *names)
+
+
+def _preexisting(layout: Layout) -> set[Path]:
+    names = record.names(layout, record.PREEXISTING)
+    paths = (layout.state / unquote(name, errors="surrogateescape") for name in names)
+    return {path.parent.resolve() / path.name for path in paths if os.path.lexists(path)}
+
+
+def keeps_volumes(layout: Layout) -> bool:
+    """Returns whether the volumes outlive this node, because another host or a copy of the node may use them."""
+    volumes = storage.volumes_directory(layout)
+    return _shares_volumes(layout) and (volumes != layout.default_volumes or _is_on_own_disk(layout))
+
+
+def _is_on_own_disk(layout: Layout) -> bool:
+    """Returns whether deleting the kubelet's directory stops short of the default volumes directory."""
+    points = mount_table.storage_points(mount_table.read())
+    return any(path.is_symlink() or str(path.resolve()) in points for path in (layout.kubelet, layout.default_volumes))
+
+
+def _shares_volumes(layout: Layout) -> bool:
+    volumes = storage.volumes_directory(layout)
+    try:
+        is_shared_with_copy = str(volumes.resolve()) in record.of_other_nodes(layout, record.VOLUMES)
+    except SettingsError:
+        return True
+    return is_shared_with_copy or bool(storage.other_hosts(volumes))
 
 
 def remove(layout: Layout) -> list[Path]:
@@ -20,16 +61,19 @@ def remove(layout: Layout) -> list[Path]:
         if link.is_symlink() and os.readlink(link) == f"{layout.logs.name}/{link.name}":
             link.unlink()
     points = {Path(point) for point in mount_table.storage_points(mount_table.read())}
+    protected = set(points)
+    with contextlib.suppress(SettingsError):  # a node with a damaged record can be deleted, too
+        protected |= _preexisting(layout)
     kept: list[Path] = []
     for directory, patterns in _own_entries(layout).items():
         for pattern in patterns:
             for entry in list(directory.glob(pattern)):
                 # Other names are the owner's, or local-path-provisioner's on a disk that k3s has used.
                 if pattern != "pvc-*" or VOLUME_NAME.fullmatch(entry.name):
-                    kept += _remove(entry, points)
+                    kept += _remove(entry, protected)
     for part in (*layout.parts, layout.node_state):
-        kept += _remove(part, points)
-    return sorted(set(kept))
+        kept += _remove(part, protected)
+    return sorted(set(kept) & points)
 
 
 def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:
@@ -50,23 +94,20 @@ def _own_entries(layout: Layout) -> dict[Path, tuple[str, ...]]:
         layout.pki: ("*.crt", "*.key", "*.pub", "encryption.*", "etcd", "outside-etcd"),
         layout.logs: ("pods", "containers", "kube_proxy.log"),
     }
-    with contextlib.suppress(SettingsError):
-        volumes = storage.volumes_directory(layout)
-        is_shared_with_copy = str(volumes.resolve()) in record.of_other_nodes(layout, record.VOLUMES)
-        if not (is_shared_with_copy or storage.other_hosts(volumes)):
-            entries[volumes] = ("pvc-*", ".skiff-*", ".claims", ".trash", ".incoming")
+    if not _shares_volumes(layout):
+        entries[storage.volumes_directory(layout)] = ("pvc-*", ".skiff-*", ".claims", ".trash", ".incoming")
     return entries
 
 
-def _remove(path: Path, mount_points: set[Path]) -> list[Path]:
-    """Deletes a tree except for the mount points in it, which are returned. Symbolic links are not followed."""
+def _remove(path: Path, protected: set[Path]) -> list[Path]:
+    """Deletes a tree except for the protected paths in it, which are returned. Symbolic links are not followed."""
     path = path.parent.resolve() / path.name
-    if path in mount_points:
+    if path in protected:
         return [path]
     # A bind mount onto itself, as ours is if its record was lost, shows no other data; remove_tree would skip it.
     is_self_bind = str(path) in mount_table.self_binds(mount_table.read())
-    if is_self_bind or any(point.is_relative_to(path) for point in mount_points):
-        return [kept for entry in list(path.iterdir()) for kept in _remove(entry, mount_points)]
+    if is_self_bind or any(point.is_relative_to(path) for point in protected):
+        return [kept for entry in list(path.iterdir()) for kept in _remove(entry, protected)]
     if path.is_symlink() or not path.is_dir():
         path.unlink(missing_ok=True)
         return []

@@ -81,6 +81,19 @@ def check_state(layout: Layout) -> None:
             raise SettingsError(f"the cluster's CA in {layout.pki} is missing. {RECOVER}")
 
 
+def check_no_custom_datastore(layout: Layout) -> None:
+    """Fails if --extra-config has put an old etcd member's data where `skiff join` does not move them aside."""
+    stored = settings.load(layout.settings)
+    flags = stored.extra_config if stored and not stored.etcd_servers else {}
+    data = layout.etcd / flags.get("etcd.data-dir", "")
+    wal = data / (flags.get("etcd.wal-dir") or "member/wal")
+    for directory, pattern in ((data / "member", "*/*"), (wal, "*.wal")):
+        if any(directory.glob(pattern)) and not directory.is_relative_to(layout.etcd / "member"):
+            raise SettingsError(
+                f"{directory} holds the old etcd member's data; run `skiff down`, move them aside, and join again"
+            )
+
+
 def check_not_deleting(layout: Layout) -> None:
     if node_state.load(layout).stage == "deleting":
         raise SettingsError(f"the deletion of this node was interrupted; {PURGE} completes it")

@@ -18,7 +18,7 @@ from skiff.cluster.addons.manifests import CLUSTER_SETTINGS
 from skiff.cluster.backup.journal import check_finished
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import PURGE, ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, preflight, record, storage
+from skiff.cluster.host import directories, preflight, record, removal, storage
 from skiff.cluster.membership import control_plane_join, etcd_members, identity, token_discovery
 from skiff.cluster.membership.token_discovery import JoinTarget, discover, invitation, server_url
 from skiff.cluster.phases import adoption, startup, teardown
@@ -93,6 +93,7 @@ def _join_control_plane(run: Join) -> ClusterSettings:
         )
         if is_member:
             return intact
+    storage.check_no_custom_datastore(run.layout)
     workflow.run(CONTROL_PLANE, run)
     return run.node
 
@@ -168,6 +169,7 @@ def _stop(run: Join) -> None:
 def _mark_joining(run: Join) -> None:
     """Keeps `skiff up` from creating a second cluster with the keys of this one."""
     directories.check_path(run.layout)
+    removal.record_preexisting(run.layout)
     node_state.update(run.layout, stage="joining", cluster_id=run.cluster_id, etcd_cluster_id="")
 
 

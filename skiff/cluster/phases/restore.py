@@ -26,7 +26,7 @@ from skiff.cluster.backup.namespace_plan import VOLUMES, Saved
 from skiff.cluster.backup.restic import Access, Restic
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import Layout, SettingsError
-from skiff.cluster.host import storage
+from skiff.cluster.host import removal, storage
 from skiff.cluster.phases import teardown
 from skiff.cluster.supervisor import launch
 from skiff.cluster.workflow import Phase, Say
@@ -112,6 +112,7 @@ def run(layout: Layout, options: Options, confirm: Confirmations, say: Say) -> l
     if options.namespace or options.volumes_only:
         settings.of(layout)
         phases = NAMESPACE if options.namespace else VOLUMES_ONLY
+    removal.record_preexisting(layout)
     context = Restore(layout, options, confirm, say)
     with context.cleanup:
         context.cleanup.enter_context(restore.staging_directory(layout))

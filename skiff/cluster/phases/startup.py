@@ -12,7 +12,7 @@ from skiff.cluster import workflow
 from skiff.cluster.config import node_state, profiles, settings
 from skiff.cluster.config.plan import processes
 from skiff.cluster.config.settings import ClusterSettings, Layout, SettingsError
-from skiff.cluster.host import directories, fallback_address, network, record, storage, systemd
+from skiff.cluster.host import directories, fallback_address, network, record, removal, storage, systemd
 from skiff.cluster.membership import etcd_exposure, etcd_members, identity
 from skiff.cluster.phases import adoption, post_start
 from skiff.cluster.pki import certificates
@@ -64,6 +64,7 @@ def _check_storage(run: Start) -> None:
 def record_node(layout: Layout) -> None:
     """Records the node's stage, and what its components will create, before anything else is written."""
     adoption.adopt(layout)
+    removal.record_preexisting(layout)
     node_state.update(layout)
     storage.record_mounts(layout)
     network.claim(layout)

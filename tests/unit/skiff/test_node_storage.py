@@ -20,6 +20,7 @@ from skiff.cluster.host import mounts, record, removal, storage
 from skiff.cluster.phases import adoption, startup, teardown
 from skiff.cluster.supervisor import status
 from skiff.commands.conventions import STATE_DIR
+from skiff.commands.down import deletion_summary
 
 NODE = ClusterSettings(node_name="a", node_ip="192.0.2.1")
 WAL = "etcd/member/wal/0000000000000000-0000000000000000.wal"
@@ -201,6 +202,7 @@ def test_delete_keeps_volumes_that_another_host_uses(layout: Layout, tmp_path: P
     (nas / storage.VOLUMES_MARKER).write_text("host: other\n" if is_shared else "")
     settings.save(layout.settings, ClusterSettings(node_name="a", volumes_dir=str(nas)))
     storage.accept(layout)
+    assert any("1 volume" in line for line in deletion_summary(layout)) != is_shared
     teardown.DELETE[-1].run(teardown.Teardown(layout, print))
     assert rows.exists() == is_shared
     assert dump.exists()
@@ -216,3 +218,24 @@ def test_a_running_node_is_found_under_another_path(layout: Layout, tmp_path: Pa
         supervisor.stdout.readline()
         touch(layout.supervisor_pid).write_text(str(supervisor.pid))
         assert command.make_context("any", [f"--state-dir={tmp_path / alias}"]).params["state_dir"] == layout.state
+
+
+def test_delete_keeps_what_the_state_directory_held_before(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("skiff.cluster.host.network.claim", lambda _: None)
+    layout = Layout.of(tmp_path / "project")
+    owned = {touch(layout.state / name) for name in ("log/my app.log", "builds/1/app", "pki/web.key")}
+    for _ in range(2):
+        startup.record_node(layout)
+        for name in (WAL, "log/etcd.log", "pki/ca.key"):
+            touch(layout.state / name)
+    assert removal.remove(layout) == []
+    assert {path for path in layout.state.rglob("*") if path.is_file()} == owned
+
+
+@pytest.mark.parametrize(("flag", "name"), [("etcd.data-dir", "member/wal/0.wal"), ("etcd.wal-dir", "0.wal")])
+def test_old_member_data_in_a_custom_directory_are_found(layout: Layout, tmp_path: Path, flag: str, name: str) -> None:
+    settings.save(layout.settings, ClusterSettings(node_name="a", extra_config={flag: str(tmp_path / "ssd")}))
+    storage.check_no_custom_datastore(layout)
+    touch(tmp_path / "ssd" / name)
+    with pytest.raises(SettingsError, match="move them aside"):
+        storage.check_no_custom_datastore(layout)

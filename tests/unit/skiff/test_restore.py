@@ -18,7 +18,7 @@ from click.testing import CliRunner, Result
 from component_base.clock import SystemClock
 from component_base.pki import spki_hash, write_private
 from skiff.__main__ import root
-from skiff.cluster.backup import archive, datastore, journal
+from skiff.cluster.backup import archive, datastore, journal, volume_data
 from skiff.cluster.config import node_state, settings
 from skiff.cluster.config.settings import ENCRYPTION, ClusterSettings, Layout, Ports, SettingsError
 from skiff.cluster.host import storage
@@ -242,3 +242,27 @@ def test_a_new_host_keeps_its_own_directory_at_the_backups_volumes_path(node: La
 def test_volumes_are_not_moved_into_another_hosts_directory(node: Layout, tmp_path: Path) -> None:
     write_private(tmp_path / "nas" / storage.VOLUMES_MARKER, b"host: other\n")
     assert "its own directory" in skiff(node, "volumes", "move", tmp_path / "nas", code=1).output
+
+
+def test_another_provisioners_volumes_are_not_adopted(tmp_path: Path) -> None:
+    write_private(tmp_path / "nas/pvc-1/rows", b"")
+    with pytest.raises(SettingsError, match="has other files"):
+        volume_data.check_dedicated(tmp_path / "nas")
+    storage.write_marker(tmp_path / "nas", [])
+    volume_data.check_dedicated(tmp_path / "nas")
+
+
+def test_a_move_does_not_resume_without_its_target_disk(node: Layout, tmp_path: Path) -> None:
+    disk, source = tmp_path / "disk", node.default_volumes / "pvc-1"
+    disk.mkdir()
+    journal.begin(node, "skiff volumes move", str(disk), [(source, disk / "pvc-1")])
+    assert "mount its disk" in skiff(node, "volumes", "move", disk, code=1).output
+    assert (source / "file").read_text() == "data"
+
+
+@pytest.mark.parametrize("cluster_id", ["ours", "another"])
+def test_only_the_same_cluster_keeps_the_repository_schedule(node: Layout, saved: Path, cluster_id: str) -> None:
+    node_state.update(node, cluster_id=cluster_id)
+    node.backup_repository.write_text("{}")
+    skiff(node, "restore", saved, "--yes")
+    assert node.backup_repository.exists() == (cluster_id == "ours")

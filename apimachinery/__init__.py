@@ -1,6 +1,6 @@
-"""What holds for every object of the Kubernetes API: resources, schemas, names, quantities, patches, selectors.
+"""Machinery shared by all API objects: resources, schemas, names, quantities, patches and selectors.
 
-Nothing here performs input or output, reads a clock or draws randomness. Start with `resources.py`.
+Nothing here performs I/O, reads a clock or draws randomness. Start with `resources.py`. Upstream: k8s.io/apimachinery.
 """
 
 from typing import Any

@@ -17,7 +17,7 @@ SORTED = orjson.OPT_SORT_KEYS
 
 
 class Remembered(Generic[T]):
-    """Results by content, at most `size`; if there are more, the older half is dropped."""
+    """A cache keyed by content. Holds at most `size` entries, and evicts the older half when full."""
 
     def __init__(self, size: int = 512) -> None:
         self._size = size
@@ -25,7 +25,7 @@ class Remembered(Generic[T]):
         empty_at_rest(self.forget)
 
     def get(self, content: bytes) -> T | None:
-        """The result is shared by all callers: do not change it."""
+        """Returns the cached result, or None. It is shared by all callers: do not mutate it."""
         return self._known.get(_digest(content))
 
     def keep(self, content: bytes, answer: T) -> None:
@@ -57,12 +57,15 @@ def _digest(content: bytes) -> bytes:
 
 
 def trimmed(data: bytes) -> bytes:
-    """Copies a result of orjson that is kept: it occupies its whole buffer, up to thirteen times its length."""
+    """Returns a compact copy of orjson's output for caching: the original occupies up to 13 times its length."""
     return bytes(memoryview(data))
 
 
 def content(value: Any, option: int | None = None) -> bytes:
-    """Equal bytes mean equal values, in the same order; b"" if the value cannot be encoded (numbers out of range)."""
+    """Serializes a value to JSON for use as a cache key.
+
+    Equal bytes mean equal values in the same key order. Returns b"" if encoding fails (numbers out of range).
+    """
     try:
         return orjson.dumps(value, option=option)
     except TypeError:

@@ -22,7 +22,7 @@ _ALSO_TAKEN = frozenset((("policy/v1beta1", "Eviction"),))
 
 
 class Kinded(Protocol):
-    """What names a kind: a ResourceInfo, a SubresourceInfo or a GroupVersionKind."""
+    """Anything with a group, version and kind: a ResourceInfo, SubresourceInfo or GroupVersionKind."""
 
     @property
     def group(self) -> str: ...
@@ -43,12 +43,15 @@ class Decoded(Struct):
 
     @property
     def findings(self) -> list[str]:
-        """All messages."""
+        """Returns the messages about unknown and duplicate fields."""
         return [*self.unknown, *self.duplicates]
 
 
 def parse(data: bytes, content_type: str) -> tuple[Any, list[str]]:
-    """The parsed body without types, and its duplicate fields. Raises SyntaxProblem (a ValueError) for bad syntax."""
+    """Parses a JSON or YAML body without a schema; returns the value and messages about duplicate fields.
+
+    Raises `SyntaxProblem` (a ValueError).
+    """
     if "yaml" in content_type:
         from apimachinery.schema import yaml_body  # most clients send JSON
 
@@ -86,10 +89,10 @@ def decode_value(info: Kinded, value: Any, duplicates: list[str] | None = None) 
 
 
 def typed(info: Kinded, value: Any, *, partial: bool = False, known: Mapping[str, Any] = {}) -> Decoded:
-    """Like `decode_value`, for the result of a patch. Raises DecodeError, since the caller makes the answer.
+    """Decodes the result of a patch against the kind's schema.
 
-    `partial`: the value has only some fields of an object. `known` is an object with checked types; fields that are
-    identical to its own are not checked again.
+    Raises DecodeError, since the caller builds the response. With `partial`, the value has only some fields of an
+    object. `known` is an object that was decoded already; fields shared with it are not checked again.
     """
     if not isinstance(value, dict):
         raise DecodeError(f"json: cannot unmarshal {json_word(value)} into Go value of type v1.{info.kind}")
@@ -147,7 +150,7 @@ def _decode_protobuf(info: Kinded, data: bytes, any_version: bool = False) -> De
 
 
 class _MetaKind(GroupVersionKind):
-    """A kind of options: complaints about them do not name it."""
+    """An options kind such as DeleteOptions; error messages do not name it."""
 
 
 def _declared(info: Kinded, value: Any, required: bool) -> tuple[str, str]:
@@ -173,7 +176,7 @@ def _declared(info: Kinded, value: Any, required: bool) -> tuple[str, str]:
 
 
 def unreadable_kind(value: dict[str, Any]) -> str:
-    """The complaint about an `apiVersion` or `kind` that is no text."""
+    """Returns the error message if `apiVersion` or `kind` is not a string, otherwise ""."""
     for name in ("apiVersion", "kind"):
         given = value.get(name)
         if given is not None and not isinstance(given, str):
@@ -212,7 +215,7 @@ def _typed(
 
 
 def _custom(info: Kinded, value: dict[str, Any], findings: Findings) -> dict[str, Any]:
-    """An object without a built-in schema: its metadata is typed, and its definition handles the rest."""
+    """Decodes an object without a built-in schema: its metadata is typed, and its CRD handles the rest."""
     obj = dict(value)
     metadata = obj.get("metadata")
     if metadata is not None:
@@ -223,12 +226,12 @@ def _custom(info: Kinded, value: dict[str, Any], findings: Findings) -> dict[str
 
 
 def decode_metadata(metadata: Any, place: Place, findings: Findings) -> dict[str, Any]:
-    """The metadata of an object without a built-in type, or of one embedded in such an object. Raises DecodeError."""
+    """Decodes the ObjectMeta of a custom resource or of a resource embedded in it. Raises DecodeError."""
     try:
         return object_meta().decode(metadata, place, findings)
     except Mismatch as wrong:
-        said = f"json: cannot unmarshal {json_word(wrong.value)} into Go value of type {wrong.go_type}"
-        raise DecodeError(said) from None
+        message = f"json: cannot unmarshal {json_word(wrong.value)} into Go value of type {wrong.go_type}"
+        raise DecodeError(message) from None
 
 
 def _cannot_be_handled(info: Kinded, kind: str, version: str, cause: str) -> StatusError:

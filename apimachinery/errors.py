@@ -25,7 +25,7 @@ _REASON_BY_CODE = {
 
 
 class StatusError(Exception):
-    """An unsuccessful answer, raised by servers and by clients; `body()` is the `v1 Status` object that is sent."""
+    """An API error response, raised by servers and clients; `body()` is the `v1 Status` object that is sent."""
 
     def __init__(self, code: int, reason: str, message: str, details: dict[str, Any] | None = None) -> None:
         super().__init__(message)
@@ -63,7 +63,7 @@ class StatusError(Exception):
 
 
 class tolerate:
-    """`with tolerate(404):` around a request: errors with these codes or reasons are as good as success."""
+    """A context manager that suppresses StatusErrors with the given codes or reasons: `with tolerate(404):`."""
 
     def __init__(self, *answers: int | str) -> None:
         self._answers = answers
@@ -75,7 +75,7 @@ class tolerate:
 
 
 def qualified(name: str, group: str) -> str:
-    """`deployments.apps`, or `pods` in the core group; also of kinds: `Deployment.apps`."""
+    """Qualifies a resource or kind with its group: `deployments.apps`, or `pods` in the core group."""
     return f"{name}.{group}" if group else name
 
 
@@ -85,7 +85,10 @@ def _details(group: str, kind: str, name: str, **more: Any) -> dict[str, Any]:
 
 
 def bad_request(message: str) -> StatusError:
-    """Also where upstream answers a client's mistake with 500, which here always means that the server has failed."""
+    """Returns a 400 BadRequest error.
+
+    Also used where upstream responds to a client error with 500, which here always means a server failure.
+    """
     return StatusError(400, "BadRequest", message)
 
 
@@ -95,13 +98,15 @@ def not_found(plural: str, group: str, name: str) -> StatusError:
 
 
 def path_not_found() -> StatusError:
-    """The resource does not exist (as opposed to an object)."""
+    """Returns the 404 error for an unknown resource type or path, as opposed to a missing object."""
     return StatusError(404, "NotFound", _REASON_BY_CODE[404][1], {})
 
 
 def already_exists(plural: str, group: str, name: str, deleting: bool = False, generated: bool = False) -> StatusError:
-    """`deleting`: the existing object is being deleted, so the client can try again later. `generated`: the new one has
-    a generateName.
+    """Returns a 409 AlreadyExists error.
+
+    `deleting`: the existing object is being deleted, so the client can retry later. `generated`: the new object has a
+    generateName.
     """
     message = "object is being deleted: " * deleting + f"{qualified(plural, group)} {quote(name)} already exists"
     message += ", the server was not able to generate a unique name for the object" * generated
@@ -117,7 +122,7 @@ MODIFIED = "the object has been modified; please apply your changes to the lates
 
 
 def modified(plural: str, group: str, name: str) -> StatusError:
-    """The conflict of optimistic concurrency."""
+    """Returns the 409 Conflict error for a stale resourceVersion (optimistic concurrency)."""
     return conflict(plural, group, name, MODIFIED)
 
 
@@ -149,7 +154,7 @@ def unauthorized(message: str = "Unauthorized") -> StatusError:
 
 
 def method_not_allowed(plural: str = "", group: str = "", action: str = "") -> StatusError:
-    """With a resource: `create is not supported on resources of kind "nodes"`; without one: the general text."""
+    """Returns a 405 error; the message names the action and resource if `plural` is given."""
     if not plural:
         return StatusError(405, "MethodNotAllowed", _REASON_BY_CODE[405][1], {})
     message = f"{action} is not supported on resources of kind {quote(qualified(plural, group))}"
@@ -157,7 +162,7 @@ def method_not_allowed(plural: str = "", group: str = "", action: str = "") -> S
 
 
 def expired(message: str) -> StatusError:
-    """The resourceVersion or continue token is too old: the client must list again."""
+    """Returns the 410 error for a resourceVersion or continue token that is too old: the client must relist."""
     return StatusError(410, "Expired", message)
 
 
@@ -171,7 +176,10 @@ def not_acceptable(supported: Sequence[str] = ()) -> StatusError:
 
 
 def nothing_acceptable(supported: Sequence[str]) -> StatusError:
-    """No route of upstream serves any type in the Accept header; checked before anything else of the request."""
+    """Returns the 406 error of upstream's router: no route serves any type in the Accept header.
+
+    This is checked before the rest of the request.
+    """
     message = f"406: Not Acceptable\n\nAvailable representations: {', '.join(supported)}"
     return StatusError(406, "NotAcceptable", message, {})
 
@@ -182,7 +190,10 @@ def unsupported_media_type(supported: Sequence[str] = ()) -> StatusError:
 
 
 def no_such_patch() -> StatusError:
-    """No route of upstream accepts the patch type; checked before anything else of the request."""
+    """Returns the 415 error of upstream's router for an unknown patch type.
+
+    This is checked before the rest of the request.
+    """
     return StatusError(415, "UnsupportedMediaType", "415: Unsupported Media Type", {})
 
 
@@ -199,7 +210,7 @@ def service_unavailable(message: str) -> StatusError:
 
 
 def from_body(code: int, body: object) -> StatusError:
-    """The error for a received answer: the Status in its body, or the general text for the code."""
+    """Builds the error for an HTTP response from the Status in its body, or else from its status code."""
     if isinstance(body, dict) and body.get("kind") == "Status" and body.get("status") != "Success":
         details = body.get("details")
         return StatusError(
@@ -208,18 +219,18 @@ def from_body(code: int, body: object) -> StatusError:
             str(body.get("message") or ""),
             details if isinstance(details, dict) else None,
         )
-    said = body if isinstance(body, str) else ""
+    body_text = body if isinstance(body, str) else ""
     reason, message = _REASON_BY_CODE.get(code, ("", ""))
     if code == 403:
-        reason, message = "Forbidden", said
+        reason, message = "Forbidden", body_text
     elif code == 406:
         reason = "NotAcceptable"
-        message = said or "the server was unable to respond with a content type that the client supports"
+        message = body_text or "the server was unable to respond with a content type that the client supports"
     elif code == 415:
-        reason, message = "UnsupportedMediaType", said
+        reason, message = "UnsupportedMediaType", body_text
     elif not reason and code >= 500:
         reason = "InternalError"
-        message = f"an error on the server ({quote(said)}) has prevented the request from succeeding"
+        message = f"an error on the server ({quote(body_text)}) has prevented the request from succeeding"
     elif not reason:
         message = f"the server responded with the status code {code} but did not return more information"
     return StatusError(code, reason, message, {})

@@ -88,7 +88,7 @@ def to_json(value: Any, in_order: bool = False) -> str:
 
 
 class Path:
-    """A place in an object, such as `spec.containers[0].name`; immutable, cheap to extend."""
+    """A field path such as `spec.containers[0].name`; immutable and cheap to extend."""
 
     __slots__ = ("_text",)
 
@@ -112,13 +112,13 @@ class Path:
         return Path._of(f"{self._text}[{key}]")
 
     def items(self, listed: Any) -> Iterator[tuple[Path, Any]]:
-        """The items of the list or map that is here, if there is one, each with its place."""
+        """Yields (path, item) for each item of the list or map at this path; nothing for None."""
         if isinstance(listed, dict):
             return ((self.key(key), one) for key, one in listed.items())
         return ((self.index(index), one) for index, one in enumerate(listed or ()))
 
     def each(self, holder: Mapping[str, Any], field: str) -> Iterator[tuple[Path, Any]]:
-        """The same for the list or map in a field of what is here."""
+        """Yields (path, item) for each item of the list or map `holder[field]`, where `holder` is at this path."""
         return self.child(field).items(listed) if (listed := holder.get(field)) else iter(())
 
     def __str__(self) -> str:
@@ -144,7 +144,7 @@ class FieldError(Struct, frozen=True):
     path: str
     value: Any = OMITTED
     detail: str = ""
-    #: The value was stored before its rule came: the write goes on, and its author gets the text as a warning.
+    #: Validation ratcheting: the stored value predates the rule, so the write succeeds with a warning.
     tolerated: bool = False
 
     def body(self) -> str:
@@ -191,7 +191,7 @@ def type_invalid(path: Path, value: Any, detail: str = "") -> FieldError:
 
 
 def not_supported(path: Path, value: Any, supported: Sequence[str] = ()) -> FieldError:
-    """`supported` is listed in the given order."""
+    """Returns an "Unsupported value" error that lists `supported` in the given order."""
     detail = f"supported values: {', '.join(quote(str(one)) for one in supported)}" if supported else ""
     return FieldError(ErrorKind.NOT_SUPPORTED, str(path), value, detail)
 
@@ -205,7 +205,7 @@ def duplicate(path: Path, value: Any, detail: str = "") -> FieldError:
 
 
 def once(path: Path, value: Any, seen: set[Any]) -> Errors:
-    """Refuses a value that is in `seen`, and adds it."""
+    """Yields a "Duplicate value" error if the value is in `seen`, then adds it to `seen`."""
     if value in seen:
         yield duplicate(path, value)
     seen.add(value)
@@ -220,13 +220,13 @@ def forbidden(path: Path, detail: str = "") -> FieldError:
 
 
 def too_long(path: Path, value: Any, limit: int) -> FieldError:
-    """The message does not contain the value, which is too long."""
+    """Returns a "Too long" error for a limit in bytes; the message omits the value."""
     text = f"may not be more than {limit} byte{'' if limit == 1 else 's'}" if limit >= 0 else "value is too long"
     return FieldError(ErrorKind.TOO_LONG, str(path), OMITTED, text)
 
 
 def too_many(path: Path, actual: int, limit: int) -> FieldError:
-    """A negative `actual` means that the number is unknown."""
+    """Returns a "Too many" error; a negative `actual` means that the count is unknown."""
     detail = f"must have at most {limit} item{'' if limit == 1 else 's'}" if limit >= 0 else "has too many items"
     return FieldError(ErrorKind.TOO_MANY, str(path), actual if actual >= 0 else OMITTED, detail)
 

@@ -26,7 +26,7 @@ def join_api_version(group: str, version: str) -> str:
 
 
 def split_api_version(api_version: str) -> tuple[str, str]:
-    """`apps/v1` -> (`apps`, `v1`); `v1` -> (``, `v1`). ValueError for more than one slash."""
+    """Splits an apiVersion into (group, version); the core group is "". Raises ValueError for several slashes."""
     group, _, version = api_version.rpartition("/")
     if "/" in group:
         raise ValueError(f"unexpected GroupVersion string: {api_version}")

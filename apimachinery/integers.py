@@ -14,12 +14,12 @@ BEYOND: Final = 1 << 64
 
 
 def fits_int64(value: int) -> bool:
-    """Go's JSON decoder reads larger numbers as floats."""
+    """Returns whether a value fits into an int64. Go's JSON decoder reads larger numbers as floats."""
     return -(1 << 63) <= value < 1 << 63
 
 
 def int64(text: str) -> int | None:
-    """None if the text is not a decimal integer, or does not fit into 64 bits."""
+    """Parses a decimal int64; returns None for invalid syntax or overflow."""
     if len(text) > _LONGEST or not _DIGITS.fullmatch(text):
         return None
     value = int(text)
@@ -27,5 +27,8 @@ def int64(text: str) -> int | None:
 
 
 def natural(text: str) -> int | None:
-    """None unless the text has only ASCII digits; at most BEYOND. `int` refuses some texts that `isdigit` takes."""
+    """Parses a string of ASCII digits, capped at `BEYOND`; returns None for any other string.
+
+    `isdigit` alone is not enough: it accepts some strings that `int` rejects.
+    """
     return min(int(text.lstrip("0")[:21] or 0), BEYOND) if text.isascii() and text.isdigit() else None

@@ -24,7 +24,7 @@ _OPERATOR = re.compile("|".join(_COMPARISONS))
 
 @cached_if_short(1024)
 def compiled(path: str) -> tuple[Step, ...]:
-    """The steps of a path. Raises ValueError for an invalid path."""
+    """Compiles a JSONPath into evaluation steps. Raises ValueError for an invalid path."""
     steps: list[Step] = []
     place = 1 if path.startswith(("$", "@")) else 0
     while place < len(path):
@@ -88,7 +88,7 @@ def _wildcard(values: list[Any]) -> list[Any]:
 
 
 def _once(values: list[Any]) -> list[Any]:
-    """Objects and lists, each once: or a short path could find so many that a server has no memory left."""
+    """Deduplicates objects and lists by identity; otherwise a short path could exhaust the server's memory."""
     return list({id(one): one for one in values if _members(one)}.values())
 
 

@@ -1,4 +1,4 @@
-"""The record in which a kind declares its names, its rules, and what the server does when its objects are written."""
+"""The per-kind REST strategy: names, defaulting, validation, write hooks and table columns."""
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -13,7 +13,7 @@ UpdateRule = Callable[[Obj, Obj], Errors]
 #: (new object, stored object, now): changes the new one in place.
 Change = Callable[[Obj, Obj, str], None]
 
-#: Metadata that belongs to the authors of objects.
+#: Metadata that clients set.
 BY_AUTHORS = ("labels", "annotations", "finalizers", "ownerReferences")
 #: Metadata that a write of the status resets for many kinds.
 RESET_BY_STATUS = ("deletionTimestamp", "generation", "selfLink", *BY_AUTHORS)
@@ -59,10 +59,10 @@ class Rules:
 
 @dataclass(frozen=True, slots=True)
 class Kind:
-    """All that is special about one kind besides its schema.
+    """The REST strategy of a kind: all kind-specific behaviour besides its schema.
 
-    The fields stand in the order in which a write uses them. Functions get the whole object and change it in place,
-    if their comment says nothing else; an updated object may share parts with the stored one, which never changes.
+    Fields are listed in the order in which a write uses them. Hooks get the whole object and mutate it in place, unless
+    their comment says otherwise. An updated object may share parts with the stored object, which must never change.
     """
 
     #: Its resources, a line for each served version, the preferred one first: see `kinds/resources.py`.
@@ -84,7 +84,7 @@ class Kind:
     first_generation: int = 1
     #: What makes a new generation besides these fields.
     also_counts: Callable[[Obj], Any] | None = None
-    #: A change of a field that is off, see `dropped.json`, makes a new generation, although it is not stored.
+    #: Changing a feature-gated field (see `dropped.json`) increments the generation, although it is not stored.
     counts_disabled: bool = False
     #: (object, now) -> warnings; its metadata.uid is set already.
     prepare_for_create: Callable[[Obj, str], list[str] | None] | None = None
@@ -104,7 +104,7 @@ class Kind:
     rules: Rules = field(default_factory=Rules)
     #: (object, stored object or None) -> warnings for the client whose object is accepted.
     advice: Callable[[Obj, Obj | None], Warnings] | None = None
-    #: (object, whether it is new): what validation must not see.
+    #: (object, whether it is new): changes that are applied after validation.
     finish: Callable[[Obj, bool], None] | None = None
     #: The object as it is stored, without what was only kept for admission and validation; shares its metadata.
     stored: Callable[[Obj], Obj] | None = None
@@ -122,11 +122,11 @@ class Kind:
     #: Dependents are orphaned if the client names no policy: old clients rely on it.
     orphans_by_default: bool = False
 
-    #: Objects go by themselves after the apiserver's `--event-ttl`.
+    #: Objects expire after the apiserver's `--event-ttl`.
     expires: bool = False
-    #: A prefix without a name is the name.
+    #: Without a name, generateName is used as the name.
     named_by_prefix: bool = False
-    #: The spec of a new object says who has sent it, since others rely on that.
+    #: The server records the requesting user in the spec of a new object, since others rely on it.
     names_requester: bool = False
     #: Has selectors of devices, whose validation takes long.
     is_slow_to_judge: bool = False
@@ -140,7 +140,7 @@ class Kind:
     without_heartbeats: Callable[[Obj], Obj] | None = None
     #: (text, change): an object whose JSON contains the text is read as `change` returns it.
     shown: tuple[bytes, Callable[[Obj], Obj]] | None = None
-    #: The metadata as answers without a spec have it.
+    #: The metadata for PartialObjectMetadata responses.
     partial_metadata: Callable[[Obj], Obj] | None = None
 
     #: The columns of its table; `kinds/table.py` says how a line is read.

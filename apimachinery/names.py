@@ -33,7 +33,7 @@ IP_SENTENCE = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"
 
 
 def regex_complaint(sentence: str, pattern: str, *examples: str) -> str:
-    """The message with examples and the regular expression, punctuated as in upstream (including its double space)."""
+    """Formats a validation message with examples and the regex, exactly like upstream (double space included)."""
     if not examples:
         return f"{sentence} (regex used for validation is '{pattern}')"
     shown = " or ".join(f"'{example}', " for example in examples)
@@ -114,7 +114,7 @@ def kind(value: str) -> list[str]:
 
 
 def qualified_name(value: str) -> list[str]:
-    """A label key, annotation key, finalizer or resource name: an optional DNS prefix, a slash, a short name."""
+    """Validates a qualified name (label or annotation key, finalizer, resource name): `[DNS prefix/]name`."""
     prefix, slash, name = value.rpartition("/")
     found: list[str] = []
     if "/" in prefix:
@@ -130,7 +130,7 @@ def qualified_name(value: str) -> list[str]:
 
 
 def path_segment(value: str) -> list[str]:
-    """A name that may contain everything that is allowed in a segment of a URL path (RBAC roles, CSRs)."""
+    """Validates a name that only has to be a valid URL path segment (RBAC roles, CSRs)."""
     if value in {".", ".."}:
         return [f"may not be '{value}'"]
     return [f"may not contain '{mark}'" for mark in ("/", "%") if mark in value]
@@ -146,7 +146,7 @@ def config_map_key(value: str) -> list[str]:
 
 
 def environment_name(value: str) -> list[str]:
-    """The name of an environment variable; since 1.34 any printable ASCII except `=`."""
+    """Validates an environment variable name; since 1.34 any printable ASCII except `=` is allowed."""
     found = [] if value else [f"environment variable name {EMPTY}"]
     if not (value.isascii() and value.isprintable()) or "=" in value:
         found.append("a valid environment variable name must consist only of printable ASCII characters other than '='")
@@ -175,7 +175,7 @@ def port_number(value: int) -> list[str]:
 
 
 def uuid(value: str) -> list[str]:
-    """A UUID (RFC 9562) in its usual form."""
+    """Validates a UUID (RFC 9562) in lowercase, hyphenated form."""
     if _uuid_re.fullmatch(value):
         return []
     form = "`xxxxxxxx-xxxx-xxxx-xxxx-xxxxxxxxxxxx` with lowercase hexadecimal characters"
@@ -191,7 +191,7 @@ def masked(value: str) -> str:
 
 
 def ip_address(value: str) -> list[str]:
-    """An address in a field that is older than strict parsing."""
+    """Validates an IP address in a legacy field, which need not be in canonical form."""
     return list(_ip_address(value))
 
 
@@ -214,7 +214,7 @@ def _ip_address(value: str) -> tuple[str, ...]:
 
 
 def canonical_ip_address(value: str) -> list[str]:
-    """An address in a newer field: like `ip_address`, but it must be in canonical form."""
+    """Validates an IP address in a newer field, which must be in canonical form."""
     found = ip_address(value)
     if not found and str(ipaddress.ip_address(value)) != value:
         found = [f'must be in canonical form ("{ipaddress.ip_address(value)}")']
@@ -222,7 +222,7 @@ def canonical_ip_address(value: str) -> list[str]:
 
 
 def cidr(value: str) -> list[str]:
-    """A network in a field that is older than strict parsing."""
+    """Validates a CIDR in a legacy field, which need not be in canonical form."""
     sentence = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)"
     address, _, length = value.partition("/")
     complaints = ip_address(address)
@@ -239,7 +239,7 @@ def cidr(value: str) -> list[str]:
 
 
 def interface_address(value: str) -> list[str]:
-    """An address with the length of its network's prefix, in canonical form."""
+    """Validates an IP address with a prefix length, such as 10.9.8.7/24, in canonical form."""
     try:
         given = ipaddress.ip_interface(value) if "/" in value else None
     except ValueError:

@@ -31,7 +31,7 @@ DECIMAL_EXPONENT = "DecimalExponent"
 
 @total_ordering
 class Quantity:
-    """An immutable amount; equality and order compare amounts, not notations."""
+    """An immutable resource quantity such as 100m or 1Gi; comparisons use the value, not the notation."""
 
     __slots__ = ("_nano", "_text", "format")
 
@@ -42,7 +42,7 @@ class Quantity:
 
     @staticmethod
     def parse(text: str | int | float) -> Quantity:
-        """Raises ValueError with upstream's message for an invalid quantity. For numbers, the JSON text counts."""
+        """Parses a quantity; a number is read as its JSON text. Raises ValueError with upstream's message."""
         return _parse(text if isinstance(text, str) else repr(text))
 
     @staticmethod
@@ -50,11 +50,11 @@ class Quantity:
         return Quantity(value * _NANO, notation)
 
     def value(self) -> int:
-        """Whole units, rounded away from zero."""
+        """Returns the value in whole units, rounded away from zero."""
         return _divided(self._nano, _NANO)
 
     def milli_value(self) -> int:
-        """Thousandths, rounded away from zero."""
+        """Returns the value in milli-units, rounded away from zero."""
         return _divided(self._nano, 10**6)
 
     @property
@@ -154,7 +154,7 @@ def _suffix(suffix: str) -> tuple[int, int, str]:
 
 
 def scale_of(text: str) -> float:
-    """The power of ten in which upstream counts this quantity; -inf if it does not count it in 64 bits."""
+    """Returns the decimal scale of upstream's int64 representation of a quantity; -inf if it has none."""
     _, whole, fraction, suffix = _split(text)
     base, exponent, _ = _suffix(suffix)
     if base == 2:
@@ -198,7 +198,7 @@ empty_at_rest(_parse.cache_clear)
 
 
 def canonical(text: str | int | float) -> str:
-    """The text in which a quantity is stored. Raises ValueError for an invalid one."""
+    """Returns the canonical string in which a quantity is stored. Raises ValueError if it is invalid."""
     if len(stored := str(Quantity.parse(text))) > _MAX_LENGTH:  # it may have grown, and then nobody could read it
         raise ValueError(_WRONG_FORMAT)
     return stored

@@ -52,7 +52,7 @@ class SubresourceInfo:
 
 @dataclass(frozen=True, eq=False, slots=True)
 class ResourceInfo:
-    """One resource in one version. Custom resources use the same class, built from their definition."""
+    """Describes an API resource in one version. For custom resources it is built from the CRD."""
 
     group: str
     version: str
@@ -72,12 +72,12 @@ class ResourceInfo:
     #: The definition of a custom resource; None for built-in ones.
     custom: CustomKind | None = None
     strategy: Kind = PLAIN
-    #: For an alpha or beta version of a stable kind: the version as which its objects are admitted and judged.
+    #: For an alpha or beta version of a stable kind: the version used for admission and validation.
     stable: ResourceInfo | None = None
     api_version: str = field(init=False)
     group_resource: str = field(init=False)
     storage_api_version: str = field(init=False)
-    #: False for virtual resources (reviews, bindings), which are answered but never stored.
+    #: False for virtual resources (reviews, bindings), which are never stored.
     is_stored: bool = field(init=False)
     gvk: GroupVersionKind = field(init=False)
     _subresources: dict[str, SubresourceInfo] = field(init=False, repr=False)
@@ -132,7 +132,7 @@ class ResourceInfo:
 
 
 class CustomKind(Protocol):
-    """A custom kind for code that handles its objects; `kinds/custom/version.py` implements it."""
+    """The interface to one version of a CRD; `kinds/custom/version.py` implements it."""
 
     @property
     def api_version(self) -> str: ...

@@ -1,4 +1,4 @@
-"""The scale subresource of a custom kind: where its numbers are in the object."""
+"""Reads and writes the fields behind the scale subresource of a custom resource."""
 
 from typing import Any
 
@@ -14,7 +14,7 @@ class WrongType(ValueError):
 
 
 class ScalePaths:
-    """The paths in the definition, each starting with a dot."""
+    """The replicas and selector paths in a CRD's `subresources.scale`, each starting with a dot."""
 
     def __init__(self, scale: Obj) -> None:
         self.spec: str = scale["specReplicasPath"]
@@ -22,7 +22,7 @@ class ScalePaths:
         self.selector: str = scale.get("labelSelectorPath") or ""
 
     def replicas(self, obj: Obj) -> int | None:
-        """The number in the spec, None if absent. Raises WrongType."""
+        """Returns the value at specReplicasPath, or None if absent. Raises `WrongType`."""
         return at(obj, self.spec, int)
 
     def status_replicas(self, obj: Obj) -> int:

@@ -42,6 +42,8 @@ def no_fields(view: Any) -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class Selectable:
+    """The fields that field selectors support for a kind, and how to extract them."""
+
     #: The part of an object that has to be decoded for `read`.
     view: type[Struct] = Plain
     #: Returns the values by name, for every object the same names.
@@ -68,7 +70,7 @@ def text(value: Any) -> str:
 
 
 def in_spec(**fields: Any) -> Selectable:
-    """`fields`: name -> value if absent."""
+    """Declares fields of `spec` as selectable; each keyword gives a field's name and its value if absent."""
 
     def read(view: WithSpec) -> dict[str, str]:
         spec = view.spec or {}

@@ -60,7 +60,7 @@ class Requirement(Struct, frozen=True):
 
 
 class Selector(Struct, frozen=True):
-    """All requirements must hold; a selector without any matches everything, `NOTHING` matches nothing."""
+    """A label selector: all requirements must match. Empty matches everything, `NOTHING` matches nothing."""
 
     requirements: tuple[Requirement, ...] = ()
     nothing: bool = False
@@ -104,7 +104,7 @@ def _value_errors(operator: str, values: tuple[str, ...]) -> list[FieldError]:
 
 
 def requirement(key: str, operator: str, values: Iterable[str] = ()) -> Requirement:
-    """A checked requirement; ValueError names everything wrong with it."""
+    """Returns a validated label selector requirement. Raises ValueError that lists all errors."""
     held = tuple(values)
     errors = _complaint(Path("key"), key, names.qualified_name(key))
     if operator in _ALL_OPERATORS:
@@ -224,7 +224,7 @@ def _expression(expression: Mapping[str, Any]) -> Requirement:
 
 
 class FieldRequirement(NamedTuple):
-    """`operator` is `=` or `!=`."""
+    """One term of a field selector; `operator` is `=` or `!=`."""
 
     field: str
     operator: str
@@ -237,7 +237,7 @@ class FieldSelector(Struct, frozen=True):
     requirements: tuple[FieldRequirement, ...] = ()
 
     def matches(self, fields: Mapping[str, str]) -> bool:
-        """Fields that are missing count as empty."""
+        """Returns whether the field values satisfy all requirements; missing fields count as empty."""
         return all((fields.get(one.field, "") == one.value) == (one.operator == "=") for one in self.requirements)
 
     def __str__(self) -> str:

@@ -23,7 +23,7 @@ _FIRST, _LAST = -62_135_596_800, 253_402_300_799
 
 
 def format(now: float) -> str:
-    """`2026-01-02T03:04:05Z`; cuts off fractions of a second, like Go's `Time`. Years are 1 to 9999."""
+    """Formats Unix seconds as `2026-01-02T03:04:05Z`. Truncates fractions like metav1.Time; years are 1 to 9999."""
     return _format(now // 1 if _FIRST < now < _LAST else min(max(now, _FIRST), _LAST))
 
 
@@ -37,14 +37,14 @@ empty_at_rest(_format.cache_clear)  # few texts, but made at busy times, each ke
 
 
 def format_micro(now: float) -> str:
-    """`2026-01-02T03:04:05.678901Z`, the `MicroTime` of leases and events."""
+    """Formats Unix seconds as `2026-01-02T03:04:05.678901Z`, the `MicroTime` of Leases and Events."""
     micros = round(now * 1_000_000)
     seconds, rest = divmod(micros, 1_000_000)
     return f"{format(seconds)[:-1]}.{rest:06d}Z"
 
 
 def nanoseconds(text: str) -> int:
-    """Since the epoch, for an RFC 3339 time in any zone. Raises ValueError for other texts."""
+    """Parses an RFC 3339 time in any zone to nanoseconds since the epoch. Raises ValueError."""
     match = _SHAPE.fullmatch(text)
     if match is None or int(match[9] or 0) > 24 or int(match[10] or 0) > 60:
         raise ValueError(f"{text!r} is not a time of the form 2006-01-02T15:04:05Z")
@@ -55,8 +55,9 @@ def nanoseconds(text: str) -> int:
 
 
 def canonical(text: str, micro: bool) -> str | None:
-    """A time of a client as it is stored: in UTC, with whole seconds or six decimals; None for the zero time, which
-    means no time. Raises ValueError.
+    """Normalizes a timestamp for storage: UTC, with whole seconds, or six decimals if `micro`.
+
+    Returns None for Go's zero time, which means unset. Raises ValueError.
     """
     total = nanoseconds(text)
     seconds, rest = divmod(total, 10**9)

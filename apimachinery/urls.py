@@ -8,7 +8,7 @@ _BROKEN = re.compile(r"[\x00-\x1f\x7f]|%(?![0-9a-fA-F]{2})")
 
 
 def parts(text: str, may_be_relative: bool = False) -> SplitResult:
-    """Raises ValueError."""
+    """Parses and validates an absolute URL or path; with `may_be_relative`, also a relative URL. Raises ValueError."""
     if _BROKEN.search(text.partition("?")[0]) or not text.isprintable():
         raise ValueError("a URL has no control characters, and no percent sign but in escapes")
     found = urlsplit(text)

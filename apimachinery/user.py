@@ -1,4 +1,4 @@
-"""Who has sent a request, as the apiserver and all other services with a port see it."""
+"""The identity of an authenticated user, shared by the apiserver and all other components that serve requests."""
 
 from collections.abc import Mapping
 

@@ -1,6 +1,6 @@
-"""The REST front of the cluster: authenticates, authorises, admits, validates, stores in etcd, lets clients watch.
+"""The Kubernetes API server: authentication, authorization, admission, validation, storage in etcd and watches.
 
-Begin with `server.py`, which every request passes through; `request/` reads it, `verbs/` carry it out. Then
-`registry/writer.py`, which every write passes through. The parts call each other through the types in `ports.py`;
-`assembly.py` joins them; `docs/apiserver.md` explains the whole.
+Start with `server.py`, which every request passes through; `request/` parses it and `verbs/` handles it. Every write
+passes through `registry/writer.py`. The parts call each other through the interfaces in `ports.py` and are wired
+together in `assembly.py`. See `docs/apiserver.md` for an overview.
 """

@@ -1,4 +1,4 @@
-"""`python -m apiserver`: joins the store, the API and its guards, and serves them until SIGTERM."""
+"""`python -m apiserver`: builds the apiserver from its flags and serves until SIGTERM."""
 
 import gc
 
@@ -32,12 +32,15 @@ from serving.host import HttpsServer
 
 #: How long clients with open watches get to leave before the process ends.
 STOP_SECONDS = 2.0
-#: The same for a further worker that the load no longer needs: shells go through it. A second signal ends it.
+#: The same for an additional worker that is scaled down, which may carry exec sessions. A second signal stops it.
 LEAVE_SECONDS = 4 * 3600.0
 
 
 async def serve(chosen: options.Options, worker: Worker, most: int, stop: asyncio.Event) -> int:
-    """`most`: how many workers the first one may start, with itself."""
+    """Runs one worker process until `stop` is set, and returns its exit code.
+
+    `most` is the maximum number of workers, including the first, which starts the others.
+    """
     clock = SystemClock()
     try:
         if chosen.values["check"]:

@@ -1,4 +1,4 @@
-"""`/flagz` and `/statusz`: the flags an apiserver runs with, and since when it runs (KEP-4828, KEP-4827)."""
+"""Serves `/flagz` and `/statusz`: the apiserver's flags, version and uptime (KEP-4828, KEP-4827)."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -11,12 +11,12 @@ from apiserver.request.head import JSON, YAML, clauses
 from component_base.clock import Clock
 from component_base.flags import Values, shown
 
-#: What people who look for a fault may read.
+#: The diagnostic endpoints that `/statusz` lists.
 PATHS = ("/flagz", "/healthz", "/livez", "/logs", "/metrics", "/readyz", "/statusz", "/version")
 
 
 def pages(flags: Values, clock: Clock) -> dict[str, Callable[[Exchange], Awaitable[None]]]:
-    """By path."""
+    """Returns the handlers of `/flagz` and `/statusz`, keyed by path."""
     started = clock.now()
     texts = {"flags": {name: shown(value, flags.kinds.get(name, "")) for name, value in sorted(flags.items())}}
 
@@ -45,10 +45,13 @@ async def _answer(kind: str, facts: Callable[[], Obj], exchange: Exchange) -> No
 
 def _form(accept: str, kind: str) -> tuple[str, str]:
     """Media type and version; only text has no version. Raises StatusError 406."""
-    for media, _, asked in clauses(accept or "*/*"):
-        if (asked.get("g"), asked.get("as")) == ("config.k8s.io", kind) and asked.get("v") in ("v1beta1", "v1alpha1"):
+    for media, _, parameters in clauses(accept or "*/*"):
+        if (parameters.get("g"), parameters.get("as")) == ("config.k8s.io", kind) and parameters.get("v") in (
+            "v1beta1",
+            "v1alpha1",
+        ):
             if media in (JSON, YAML, "application/*", "*/*"):
-                return YAML if media == YAML else JSON, asked["v"]
-        elif not asked.keys() & {"g", "v", "as"} and media in ("text/plain", "text/*", "*/*"):
+                return YAML if media == YAML else JSON, parameters["v"]
+        elif not parameters.keys() & {"g", "v", "as"} and media in ("text/plain", "text/*", "*/*"):
             return TEXT, ""
     raise errors.not_acceptable((JSON, YAML, "text/plain"))

@@ -1,6 +1,6 @@
-"""Upstream's flags that have no effect here. Each is accepted with any value, since manifests and tests set them.
+"""kube-apiserver flags that are accepted with any value but ignored, because manifests and tests set them.
 
-Most are about parts that are always on, or that this apiserver does not need. Of the others one line tells the user.
+Most configure features that are always on or not needed here. The rest produce a one-line warning.
 """
 
 from collections.abc import Iterator
@@ -19,7 +19,7 @@ etcd-db-metric-poll-interval etcd-healthcheck-timeout etcd-readycheck-timeout ku
 kubernetes-service-node-port lease-reuse-duration-seconds livez-grace-period peer-advertise-ip peer-advertise-port
 peer-ca-file shutdown-watch-termination-grace-period storage-backend storage-initialization-timeout
 storage-media-type watch-cache-sizes"""
-#: What users rely on, and what there is instead.
+#: Flags of unsupported features, each with its alternative or consequence.
 _MISSED = {
     "admission-control": "use --enable-admission-plugins",
     "authorization-policy-file": "there is no ABAC; use RBAC",
@@ -41,7 +41,7 @@ def declare(flags: FlagSet) -> None:
 
 
 def without_effect(values: Values) -> Iterator[str]:
-    """A sentence for each flag that the user relies on in vain."""
+    """Yields a warning for each flag that is set although its feature is unsupported."""
     for name, instead in _MISSED.items():
         if values[name]:
             yield f"--{name} has no effect: {instead}"

@@ -1,7 +1,7 @@
-"""Runs work on big objects in one other thread, while the event loop goes on answering requests.
+"""Offloads work on large objects to a thread, so that the event loop keeps serving requests.
 
-Python code gives up the interpreter lock every few milliseconds. There is only one thread, so that only one big object
-is decoded in memory at a time.
+Python code releases the GIL every few milliseconds. There is a single thread, so only one large object is decoded in
+memory at a time.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ _THREAD = ThreadPoolExecutor(1, "big-object")
 
 
 async def aside(work: Callable[[], T], size: int, least: int = ASIDE_BYTES) -> T:
-    """The result of `work` on an object of `size` bytes. Nobody else may change the object meanwhile."""
+    """Returns `work()`, run in the thread if `size` is at least `least` bytes. The object must not change meanwhile."""
     if size < least:
         return work()
     return await asyncio.get_running_loop().run_in_executor(_THREAD, work)

@@ -75,7 +75,7 @@ if TYPE_CHECKING:
     from apiserver.audit.options import Auditing
 
 log = logging.getLogger(__name__)
-#: /readyz reports the store as down if it does not answer within this time.
+#: /readyz reports etcd as down if it does not respond within this time.
 PROBE_SECONDS = 2.0
 BOOTSTRAP_RETRY_SECONDS = 1.0
 #: Ports of the other control plane services on this host; only ComponentStatus connects to them.
@@ -83,10 +83,10 @@ CONTROLLER_MANAGER_PORT, SCHEDULER_PORT = 10257, 10259
 
 
 class Assembly:
-    """`app` answers the requests. `__main__.py` calls the other methods in the order in which they are defined."""
+    """All components of one apiserver. `app` is the ASGI app; `__main__.py` calls the methods in definition order."""
 
     def __init__(self, chosen: Options, clock: Clock, worker: Worker | None = None) -> None:
-        """Creates the parts in order, from the store outwards; each gets the ones before it.
+        """Creates the parts in order, from etcd outwards; each gets the ones before it.
 
         Raises ValueError or OSError with one clear sentence for unusable flags and files.
         """
@@ -133,8 +133,8 @@ class Assembly:
         openapi = OpenApi(catalog, VERSION["gitVersion"], self._aggregation.openapi)
         self._post_start = PostStart(self._aggregation.registered, openapi.check)
         live = {traffic.PATH: core.traffic.answer, old_revisions.PATH: self._revisions, **about.pages(values, clock)}
-        folder = Path(values["log-dir"])
-        shell = Shell(discovery, openapi, self._health, signed.documents, folder, self._worker, live)
+        directory = Path(values["log-dir"])
+        shell = Shell(discovery, openapi, self._health, signed.documents, directory, self._worker, live)
 
         # The server, which limits and checks every request first
         reads, writes = self._part("max-requests-inflight"), self._part("max-mutating-requests-inflight")
@@ -261,7 +261,7 @@ class Assembly:
         await self._registry.feed.ready.wait()
 
     async def bootstrap(self, port: int, are_there: bool = False) -> None:
-        """Creates what every cluster has, until the store accepts it. With `are_there`, the store has it already."""
+        """Creates the bootstrap objects, retrying until it succeeds. `are_there` means that etcd already has them."""
         done = self._post_start.steps
         while True:
             try:
@@ -283,7 +283,7 @@ class Assembly:
             await self._kubernetes.keep(port)
 
     async def stopping(self) -> None:
-        """Sends new clients to other apiservers, while this one still answers."""
+        """Fails readiness and leaves the `kubernetes` Service's endpoints, while still serving requests."""
         self._stopping = True
         await self._kubernetes.withdraw()
 
@@ -308,7 +308,10 @@ async def _after(step: asyncio.Event, work: Awaitable[None]) -> None:
 
 
 class Registry:
-    """The writer admits everything until it gets its admission chain, which reads `objects`."""
+    """The storage layer: catalog, watch caches and writer.
+
+    The writer admits everything until it is given the admission chain, which itself depends on `objects`.
+    """
 
     def __init__(self, etcd: EncryptedStore, chosen: Options, clock: Clock, rng: Rng) -> None:
         writing.switched_on.update(name for name, is_on in chosen.values["feature-gates"].items() if is_on)

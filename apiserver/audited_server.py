@@ -1,7 +1,6 @@
-"""ApiServer with an audit record for every request that the policy selects.
+"""An ApiServer subclass that audits every request that the audit policy selects.
 
-The base class processes the request; this class overrides the methods through which it can note the user, the decision
-and the answer.
+The base class processes the request; the overrides record the user, the authorization decision and the response.
 """
 
 from collections.abc import Iterable, Iterator, MutableMapping
@@ -28,12 +27,15 @@ _NOT_STORED = "failed to store audit event"
 
 
 class AuditedExchange(Exchange):
-    """Notes the answer. `record` is None until the user is known, and stays None if nothing is to be logged."""
+    """An `Exchange` that records its response for auditing.
+
+    `record` is None before authentication, and stays None if the policy does not audit the request.
+    """
 
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
         super().__init__(scope, receive, send)
         self.record: AuditRecord | None = None
-        self.sink = None  # makes every answer go through `send`, which sees its status
+        self.sink = None  # makes every response go through `send`, which sees its status
 
         async def sending(message: MutableMapping[str, Any]) -> None:
             if message["type"] == "http.response.start":
@@ -98,7 +100,7 @@ class AuditedExchange(Exchange):
 
 
 class _Upgrade:
-    """Notes the answer of a connection that is upgraded."""
+    """Records status 101 for auditing when a connection is upgraded."""
 
     def __init__(self, upgrade: Any, exchange: AuditedExchange) -> None:
         self._upgrade = upgrade
@@ -137,16 +139,16 @@ class AuditedServer(ApiServer):
         return user
 
     def _begin(self, exchange: AuditedExchange, user: User | None) -> None:
-        asked = attributes_of(user or ANONYMOUS, exchange)
-        decision = self._auditing.policy.decide(user, asked)
+        attributes = attributes_of(user or ANONYMOUS, exchange)
+        decision = self._auditing.policy.decide(user, attributes)
         backends.LEVELS.add(LEVEL_NAMES[decision.level])
         if decision.level is Level.NONE:
             return
         exchange.audit_id = exchange.audit_id or exchange.headers.get("audit-id", "") or uuid4()
         client = exchange.scope.get("client")
         peer = str(client[0]) if client else None
-        known = head_of(exchange.audit_id, uri_of(exchange.scope), asked.verb, exchange.headers, peer)
-        exchange.record = AuditRecord(decision, user, known, asked, self.core.clock.now, self._take)
+        known = head_of(exchange.audit_id, uri_of(exchange.scope), attributes.verb, exchange.headers, peer)
+        exchange.record = AuditRecord(decision, user, known, attributes, self.core.clock.now, self._take)
 
     def _take(self, event: Obj) -> bool:
         backends.EVENTS.add()
@@ -178,7 +180,7 @@ class AuditedServer(ApiServer):
 
 def _finish(exchange: AuditedExchange) -> None:
     record = exchange.record
-    if record is None or record.user is None:  # an unknown user's request gets one Event, with the answer
+    if record is None or record.user is None:  # an unknown user's request gets one Event, with the response
         return
     if record.status is None:
         record.status = dict(NO_STATUS)

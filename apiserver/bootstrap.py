@@ -44,9 +44,10 @@ AT_ONCE = 32  # roles in flight: enough to share fdatasyncs, few enough to leave
 
 
 async def run(values: Values, objects: Objects, are_there: bool = False) -> None:
-    """`values` are the flags of authentication. Works before the caches are filled.
+    """Creates the system namespaces, RBAC policy, flow control objects, PriorityClasses and authentication ConfigMap.
 
-    With `are_there`, the store was filled with all objects that do not depend on flags.
+    `values` holds the authentication flags. May be called before the caches are filled. `are_there` means that etcd was
+    preloaded with all objects that do not depend on flags.
     """
     for plural in ("roles", "clusterroles", "rolebindings", "clusterrolebindings"):
         await objects.synced(rbac_resource(plural))
@@ -81,7 +82,7 @@ def _roles() -> list[Obj]:
 
 
 async def keep(values: Values, objects: Objects, clock: Clock) -> None:
-    """Runs for ever: creates system namespaces again if somebody has deleted them, and publishes new authorities."""
+    """Periodically recreates deleted system namespaces and publishes new client CAs. Runs forever."""
     while True:
         await clock.sleep(KEEP_SECONDS)
         try:
@@ -93,7 +94,7 @@ async def keep(values: Values, objects: Objects, clock: Clock) -> None:
 
 
 async def ensure_priority_class(objects: Objects, name: str, value: int, description: str) -> None:
-    """Replaces a class of this name whose value differs: the values of system classes are fixed."""
+    """Creates a system PriorityClass, or replaces it if its value, which is fixed, differs."""
     info = require("scheduling.k8s.io/v1", "priorityclasses")
     wanted = {"metadata": {"name": name}, "value": value, "description": description}
     present = objects.get(info, "", name)
@@ -105,7 +106,7 @@ async def ensure_priority_class(objects: Objects, name: str, value: int, descrip
 
 
 def _with_trust(current: Obj, data: dict[str, str]) -> Obj | None:
-    """Adds our authorities, and the names that they may sign, to the stored ones; other apiservers may use others."""
+    """Merges this server's CAs and allowed names into the ConfigMap; other apiservers may use different ones."""
     before = current.get("data") or {}
     after = {**before, **data}
     for key in before.keys() & data.keys():
@@ -135,6 +136,7 @@ def namespace(name: str) -> Obj:
 
 
 async def reconcile(objects: Objects, wanted: Obj) -> None:
+    """Creates a bootstrap role or binding, or merges what is missing into the stored object."""
     info = rbac_resource(f"{wanted['kind'].lower()}s")
     metadata = wanted["metadata"]
     namespace, name = metadata.get("namespace", ""), metadata["name"]

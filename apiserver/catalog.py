@@ -26,7 +26,9 @@ _HIDDEN = (POD_ADDRESSES.group, POD_ADDRESSES.version, POD_ADDRESSES.plural)
 
 
 class Catalog:
-    """Lookups are plain dictionary reads, since every request makes them."""
+    """The served API resources, indexed by group, version and plural or kind in dicts, since every request
+    needs them.
+    """
 
     def __init__(self, resources: Iterable[ResourceInfo] = RESOURCES) -> None:
         self._by_plural: dict[tuple[str, str, str], ResourceInfo] = {}
@@ -78,7 +80,7 @@ class Catalog:
     # -- Changes
 
     def add(self, info: ResourceInfo) -> None:
-        """Replaces an entry with the same group, version and plural."""
+        """Registers a resource, replacing any with the same group, version and plural."""
         self._take_out(info)
         self._insert(info)
         self.changed()

@@ -1,4 +1,4 @@
-"""Files of flags, followed as they change."""
+"""Hot reloading of the configuration files that flags name."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,10 @@ MANIFESTS = (".yaml", ".yml", ".json")
 
 
 class FollowedFile:
-    """A file, or a folder of manifests, whose content is a JSON object: texts by the names of files, in their order."""
+    """A configuration file or manifest directory that is reloaded on change.
+
+    A directory's `content` is a JSON object that maps file names, in order, to their text.
+    """
 
     def __init__(self, flag: str, path: str, subject: str, clock: Clock, **labels: str) -> None:
         """`subject` is upstream's word in the metrics, such as encryption; `labels` are theirs.
@@ -48,7 +51,7 @@ class FollowedFile:
         return orjson.dumps({one.name: text for one in files if (text := one.read_text(errors="replace"))})
 
     def first(self, use: Callable[[bytes], T]) -> T:
-        """What `use` makes of the content, or its ValueError, which then names flag and file."""
+        """Returns `use(content)` for the initial load. Adds the flag and path to any ValueError."""
         try:
             return use(self.content)
         except ValueError as error:
@@ -58,12 +61,14 @@ class FollowedFile:
         return ValueError(f"--{self._flag}: {self._path}: {why}")
 
     async def run(self, use: Callable[[bytes], Awaitable[None]]) -> None:
-        """Runs for ever. `use` gets the new content; if it raises ValueError, the earlier one stays in use."""
+        """Calls `use` with the new content on each change, forever. On ValueError the previous content
+        stays in effect.
+        """
         changed = asyncio.Event()
         with contextlib.ExitStack() as stack:
             with contextlib.suppress(OSError):  # the host has only so many watches: then a minute has to do
-                folder = self._path if self._path.is_dir() else self._path.parent
-                stack.enter_context(watched(folder, changed.set))
+                directory = self._path if self._path.is_dir() else self._path.parent
+                stack.enter_context(watched(directory, changed.set))
             while True:
                 await wait_at_most(LOOK_SECONDS, changed, self._clock)
                 await self._clock.sleep(PAUSE_SECONDS)  # who replaces a file may remove it first
@@ -71,6 +76,7 @@ class FollowedFile:
                 await self.look(use)
 
     async def look(self, use: Callable[[bytes], Awaitable[None]]) -> None:
+        """Reloads the file once, if it has changed, and records the result in the log and metrics."""
         try:
             content = self._read()
             if content == self.content:

@@ -1,7 +1,7 @@
-"""To which addresses in objects the apiserver may connect.
+"""SSRF protection: restricts the addresses from API objects that the apiserver will connect to.
 
-Kubelets write the addresses of nodes and pods, users those of endpoints. Programs on this host's loopback or link-local
-addresses often trust everybody who can reach them, so the apiserver must not connect users to them.
+Kubelets write node and pod addresses, and users write endpoints. Processes on loopback or link-local addresses often
+trust any client, so the apiserver must not proxy users to them.
 """
 
 import asyncio

@@ -15,20 +15,22 @@ log = logging.getLogger(__name__)
 KINDS = ("healthz", "livez", "readyz")
 #: Returns "" if all is well, otherwise what is wrong.
 Check = Callable[[], Awaitable[str]]
-#: What a check says during the start. Nothing is wrong then: that is how whoever waits learns when to begin.
+#: A check's result during startup. It is not an error: clients poll it to learn when the server is ready.
 UNFINISHED = "not finished"
 
 
 @dataclass(slots=True)
 class ApiserverHealth:
-    """Checks by name. Those in `ready_only` count for /readyz alone, those in `not_live` for /healthz, too."""
+    """The health checks by name. `ready_only` checks apply only to /readyz; `not_live` checks are left
+    out of /livez.
+    """
 
     checks: dict[str, Check] = field(default_factory=dict)
     ready_only: set[str] = field(default_factory=set)
     not_live: set[str] = field(default_factory=set)
 
     async def __call__(self, exchange: Exchange) -> bool:
-        """Answers `/readyz` and the like, whole or for one check by name; returns whether the path was one of these."""
+        """Serves `/readyz` and the like, whole or for one check by name; returns whether the path was one of these."""
         kind, _, name = exchange.path.strip("/").partition("/")
         if kind not in KINDS:
             return False
@@ -50,7 +52,9 @@ class ApiserverHealth:
         return problem
 
     async def report(self, kind: str, excluded: set[str]) -> tuple[bool, str]:
-        """(all well, a line for each check). Everybody may read the text, so reasons of failures go only to the log."""
+        """Runs an endpoint's checks and returns (healthy, verbose output). The output is public, so causes are only
+        logged.
+        """
         lines, well, unknown = [], True, set(excluded)
         for name in self.checks:
             if (kind != "readyz" and name in self.ready_only) or (kind == "livez" and name in self.not_live):
@@ -115,6 +119,8 @@ FIRST_WORKERS = frozenset((SERVICE, REGISTERED))
 
 
 class PostStart:
+    """Provides upstream's `poststarthook/*` health checks, backed by startup steps and background tasks."""
+
     def __init__(self, registered: asyncio.Event, openapi: Check) -> None:
         """The caller sets the events in `steps` as the steps finish."""
         self.steps = {OBJECTS: asyncio.Event(), ADDRESSES: asyncio.Event(), SERVICE: asyncio.Event()}

@@ -31,7 +31,7 @@ PREFIX = "/registry/masterleases/"
 #: A dead apiserver stays listed for this long, as in upstream.
 LEASE_SECONDS = 15
 RENEW_SECONDS = 5.0
-#: Later the lease may expire by itself: often the store is being stopped as well.
+#: Later the lease may expire by itself: often etcd is being stopped as well.
 WITHDRAW_SECONDS = 2.0
 
 
@@ -62,7 +62,9 @@ class KubernetesService:
             await self._reconcile(port)
 
     async def keep(self, port: int) -> None:
-        """Runs for ever."""
+        """Renews this apiserver's lease, and reconciles the Service, its endpoints and the default
+        ServiceCIDR forever.
+        """
         async with asyncio.TaskGroup() as group:
             group.create_task(self._range.keep())
             if self._keeps:
@@ -111,7 +113,7 @@ class KubernetesService:
         if not addresses:
             return
         if self._follows_members and addresses != self._masters:
-            await self._etcd.learn_members()  # each master also runs a member of the store
+            await self._etcd.learn_members()  # each control-plane node also runs an etcd member
             self._masters = addresses
         await self._put("v1", "endpoints", endpoints(addresses, port))
         await self._put("discovery.k8s.io/v1", "endpointslices", endpoint_slice(addresses, port))
@@ -150,7 +152,7 @@ def endpoints(addresses: list[str], port: int) -> Obj:
 
 
 def endpoint_slice(addresses: list[str], port: int) -> Obj:
-    """Has the IPv4 addresses, or if there are none, those of IPv6."""
+    """Builds the `kubernetes` EndpointSlice from the IPv4 addresses, or the IPv6 addresses if there are none."""
     listed = [one for one in addresses if ":" not in one] or addresses
     return {
         "metadata": {"name": NAME, "namespace": NAMESPACE, "labels": {"kubernetes.io/service-name": NAME}},
@@ -165,7 +167,7 @@ _RANGES = require("networking.k8s.io/v1", "servicecidrs")
 
 
 class DefaultRange:
-    """`wanted` are the ranges of the flag, at most one of each IP family."""
+    """Maintains the default ServiceCIDR from `--service-cluster-ip-range`, which has at most one CIDR per IP family."""
 
     def __init__(self, objects: Objects, wanted: Sequence[str], clock: Clock) -> None:
         self._objects = objects
@@ -175,18 +177,18 @@ class DefaultRange:
         self._told = ""
 
     async def ensure(self) -> None:
-        """Creates the object, or adds the second range if the flag has got one."""
+        """Creates the default ServiceCIDR, or adds a secondary CIDR that the flag has gained, and marks it Ready."""
         await self._objects.ensure(_RANGES, {"metadata": {"name": DEFAULT}, "spec": {"cidrs": self._wanted}})
         await self._objects.update(_RANGES, "", DEFAULT, partial(with_second_range, wanted=self._wanted))
         ready = partial(with_ready, wanted=self._wanted, now=self._clock.now())
         found = await self._objects.update_raw(_RANGES, "", DEFAULT, ready)
-        told = contradiction(found, self._wanted)
-        if told and told != self._told:
-            log.warning("the ServiceCIDR %s: %s", DEFAULT, told)
-        self._told = told
+        problem = contradiction(found, self._wanted)
+        if problem and problem != self._told:
+            log.warning("the ServiceCIDR %s: %s", DEFAULT, problem)
+        self._told = problem
 
     async def keep(self) -> None:
-        """Creates the object again when somebody has deleted it, and looks at all its changes. Runs for ever."""
+        """Reconciles the default ServiceCIDR whenever it changes or is deleted. Runs forever."""
         changed = asyncio.Event()
 
         def hear(old: Obj | None, new: Obj | None) -> None:
@@ -206,7 +208,7 @@ class DefaultRange:
 
 
 def contradiction(service_range: Obj, wanted: Sequence[str]) -> str:
-    """What is wrong with an object that does not fit the flag, or that is not ready."""
+    """Returns a message if the ServiceCIDR differs from the flag or is not ready, otherwise ""."""
     if service_range["metadata"].get("deletionTimestamp"):
         return ""
     held = service_range["spec"].get("cidrs") or []
@@ -217,7 +219,7 @@ def contradiction(service_range: Obj, wanted: Sequence[str]) -> str:
 
 
 def with_second_range(service_range: Obj, wanted: list[str]) -> Obj | None:
-    """None unless the cluster gets its second IP family."""
+    """Returns the ServiceCIDR upgraded to dual-stack, or None unless the flag adds a second IP family."""
     if len(wanted) != 2 or service_range["spec"]["cidrs"] != wanted[:1]:
         return None
     return {**service_range, "spec": {**service_range["spec"], "cidrs": wanted}}

@@ -1,7 +1,7 @@
-"""Sends answers as WebSocket messages, for browsers, which cannot read logs and watches as a stream otherwise.
+"""Streams responses as WebSocket messages, which is how browsers read logs and watches.
 
-`MessageAnswer` replaces ASGI's `send` and `receive`. The handshake happens when the answer begins, so that earlier
-refusals are plain HTTP. Messages from the client are ignored; that it disconnects is noticed.
+`MessageAnswer` replaces ASGI's `send` and `receive`. The handshake happens when the response starts, so earlier errors
+are plain HTTP. Client messages are ignored, but a disconnect is detected.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 BINARY, BASE64 = "binary.k8s.io", "base64.binary.k8s.io"
 READ_BYTES = 4096
 
-#: Splits a piece of the answer's body into messages: str becomes a text message, bytes a binary one.
+#: Splits a piece of the response's body into messages: str becomes a text message, bytes a binary one.
 Split = Callable[[bytes], Iterable[bytes | str]]
 
 
@@ -31,12 +31,12 @@ def wants_messages(scope: Scope) -> bool:
 
 
 def lines(piece: bytes) -> Iterable[str]:
-    """One text message for each line: a watch's events."""
+    """Splits JSON watch events into text messages, one per line."""
     return (line.decode() for line in piece.splitlines())
 
 
 def frames(piece: bytes) -> Iterable[bytes]:
-    """One binary message for each event of a watch in protobuf, without the length prefix that other clients need."""
+    """Splits protobuf watch events into binary messages, removing their length prefixes."""
     start = 0
     while start < len(piece):
         end = start + 4 + int.from_bytes(piece[start : start + 4], "big")
@@ -45,7 +45,7 @@ def frames(piece: bytes) -> Iterable[bytes]:
 
 
 class MessageAnswer:
-    """`protocols` are the subprotocols that the client may choose; if empty, any is accepted."""
+    """Adapts an ASGI response to a WebSocket. `protocols` are the allowed subprotocols; if empty, any is accepted."""
 
     def __init__(self, scope: Scope, protocols: Sequence[str] = (), split: Split | None = None) -> None:
         from websockets.server import ServerProtocol  # only browsers need it
@@ -61,7 +61,7 @@ class MessageAnswer:
         return [base64.b64encode(piece).decode() if self._protocol.subprotocol == BASE64 else piece]
 
     async def send(self, message: Any) -> None:
-        """Raises ConnectionError if the client has disconnected."""
+        """Sends an ASGI response message over the WebSocket. Raises ConnectionError if the client has disconnected."""
         if message["type"] == "http.response.start":
             await self._begin()
             return
@@ -89,7 +89,7 @@ class MessageAnswer:
         response = self._protocol.accept(Request(self._scope["path"], headers))
         self._protocol.send_response(response)
         if response.status_code == 101 and self._known:
-            self._put(b"")  # an empty message first, as upstream: it shows that the answer has begun
+            self._put(b"")  # an empty message first, as upstream: it shows that the response has begun
         await self._flush()
         if response.status_code != 101:
             self._writer.close()

@@ -92,12 +92,12 @@ class Options:
     service_ranges: tuple[ipaddress.IPv4Network | ipaddress.IPv6Network, ...]
     node_ports: range
     etcd_tls: ClientTls | None
-    #: Those that --runtime-config leaves, and those that it adds.
+    #: The built-in resources to serve, after applying --runtime-config.
     resources: tuple[ResourceInfo, ...]
 
 
 def parse(arguments: list[str] | None = None) -> Options:
-    """Ends the process with a one-sentence message if a flag is wrong."""
+    """Parses and validates the command line. Exits with a one-line message if a flag is invalid."""
     values = declare().parse(arguments)
     for sentence in accepted_flags.without_effect(values):
         print(f"{PROGRAM}: {sentence}", file=sys.stderr)
@@ -137,6 +137,7 @@ def _directives(text: str) -> tuple[str, ...]:
 
 
 def named_pair(text: str) -> tuple[tuple[Path, Path, Sequence[str]]]:
+    """Parses one `--tls-sni-cert-key` value into certificate, key and host names. Raises ValueError."""
     files, colon, names = text.partition(":")
     pair = [Path(file.strip()) for file in files.split(",")]
     hosts = [name.strip().lower() for name in names.split(",") if name.strip()]
@@ -156,7 +157,7 @@ def _hosts(certificate: bytes) -> list[str]:
 
 
 def certificates_by_name(pairs: Sequence[tuple[Path, Path, Sequence[str]]]) -> dict[str, tuple[Path, Path]]:
-    """If several are for the same host, the first counts."""
+    """Maps each SNI host name to its certificate and key files. The first entry for a host wins."""
     return {name: (certificate, key) for certificate, key, names in reversed(pairs) for name in names}
 
 

@@ -1,7 +1,7 @@
-"""The types through which the parts of the apiserver call each other: users, authorisation, admission, stored objects.
+"""The interfaces between the apiserver's parts: authentication, authorization, admission and object access.
 
-`authn/`, `authz/` and `admission/` know nothing of HTTP or of the store; `verbs/` does not know how tokens are verified
-or rules evaluated.
+`authn/`, `authz/` and `admission/` know nothing of HTTP or etcd; `verbs/` does not know how tokens are verified or
+rules evaluated.
 """
 
 from collections.abc import Awaitable, Callable, Iterator, Mapping, MutableMapping, Sequence
@@ -36,7 +36,7 @@ class Credentials:
     headers: Mapping[str, str]
     client_certificate: bytes | None = None  # DER; TLS has verified only that the client has the key
     websocket_token: str | None = None  # from a `base64url.bearer.authorization.k8s.io.…` subprotocol
-    #: Further certificates from the client, which may connect its own to a trusted authority.
+    #: Intermediate certificates sent by the client, which may chain its own to a trusted CA.
     client_chain: tuple[bytes, ...] = ()
     #: The path in the URL: anonymous requests may be allowed for some paths only.
     path: str = ""
@@ -47,7 +47,7 @@ class Credentials:
 
 class Authenticator(Protocol):
     async def authenticate(self, credentials: Credentials) -> User | None:
-        """None if there are no credentials that it understands. Raises StatusError 401 for refused ones."""
+        """Returns the authenticated user, or None if no credentials apply. Raises StatusError 401 for invalid ones."""
 
 
 # -- Authorisation
@@ -58,7 +58,7 @@ RESOURCE_FIELDS = ("namespace", "verb", "group", "version", "resource", "subreso
 
 
 class Attributes(Struct, frozen=True):
-    """A question to the authorizers."""
+    """Authorization attributes: which user wants to perform which verb on which resource or non-resource path."""
 
     user: User
     verb: str
@@ -74,7 +74,10 @@ class Attributes(Struct, frozen=True):
 
     @property
     def is_path(self) -> bool:
-        """Whether it is about a plain path (`/healthz`). A resource may be "": the default audience of tokens is."""
+        """Whether this is a non-resource request, such as `/healthz`.
+
+        An empty `resource` alone does not tell: the default token audience is authorized as the resource "".
+        """
         return not (self.resource or self.version)
 
 
@@ -85,7 +88,7 @@ class AccessDecision(Enum):
 
 
 class AuthorizationFailed(StatusError):
-    """An authorizer could not decide; `verdict` is what that means. If nobody else allows the request, it gets 500."""
+    """An authorizer failed; `verdict` is its fallback decision. The request gets 500 unless another one allows it."""
 
     def __init__(self, why: str, verdict: AccessDecision = AccessDecision.NO_OPINION, reason: str = "") -> None:
         super().__init__(500, "InternalError", why)
@@ -95,13 +98,13 @@ class AuthorizationFailed(StatusError):
 
 class Authorizer(Protocol):
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
-        """The verdict, and a reason for people to read. Raises AuthorizationFailed."""
+        """Returns the authorization decision and a human-readable reason. Raises `AuthorizationFailed`."""
 
 
-async def decided(authorizer: Authorizer, asked: Attributes) -> tuple[AccessDecision, str]:
-    """Like `authorize`, for rights that a request needs besides its own: a failure counts as a refusal."""
+async def decided(authorizer: Authorizer, attributes: Attributes) -> tuple[AccessDecision, str]:
+    """Checks an additional permission that a request needs, treating an authorizer error as "not allowed"."""
     try:
-        return await authorizer.authorize(asked)
+        return await authorizer.authorize(attributes)
     except AuthorizationFailed as failed:
         return failed.verdict, failed.reason or failed.message
 
@@ -119,7 +122,9 @@ class Operation(Enum):
 
 
 class AdmissionRequest(Struct, eq=False):
-    """Mutating plugins may change `obj` in place, but never `old`. `obj` is None for DELETE."""
+    """A request as admission plugins see it. Mutators may change `obj` in place, never `old`; `obj` is
+    None on DELETE.
+    """
 
     operation: Operation
     info: ResourceInfo
@@ -146,18 +151,18 @@ class AdmissionRequest(Struct, eq=False):
     annotations: dict[str, str] = {}
     #: The verb that was authorised: `operation` does not tell `patch` from `update`.
     verb: str = ""
-    #: Seconds that the client waits for the answer: a webhook need not work longer.
+    #: Seconds that the client waits for the response: a webhook need not work longer.
     patience: float = inf
 
     @property
     def new(self) -> Obj:
-        """`obj`, for plugins that see no deletions."""
+        """The incoming object, asserted not to be None; for plugins that do not handle DELETE."""
         assert self.obj is not None
         return self.obj
 
 
 class Admission:
-    """A chain of plugins; this one has none. Both methods refuse a request by raising StatusError, usually 403."""
+    """The admission interface; this base class admits everything. Methods deny by raising StatusError, usually 403."""
 
     async def mutate(self, request: AdmissionRequest) -> None: ...
 
@@ -170,8 +175,8 @@ class Admission:
 class Objects(Protocol):
     """Access to all stored objects for parts of the apiserver, without authentication, authorisation or admission.
 
-    Reads return shared objects from the watch cache: never change them. Every failure is a StatusError, also when the
-    store does not answer; background tasks should catch it and retry.
+    Reads return shared objects from the watch cache: never change them. Every failure is a StatusError, also when etcd
+    does not respond; background tasks should catch it and retry.
     """
 
     def get(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None: ...
@@ -179,26 +184,29 @@ class Objects(Protocol):
     def list(self, info: ResourceInfo, namespace: str = "") -> Sequence[Obj]: ...
 
     def lazily(self, info: ResourceInfo, namespace: str) -> tuple[int, Iterator[Obj]]:
-        """How many `list` has, and these, each decoded only when it is its turn. The reader may wait in between."""
+        """Returns the number of objects in a namespace and an iterator that decodes them lazily, safe to use across
+        awaits.
+        """
         return len(found := self.list(info, namespace)), iter(found)
 
     def labelled(self, info: ResourceInfo, namespace: str, label: str, value: str) -> Sequence[Obj]:
         """The objects of a namespace whose label has this value; found by an index."""
 
     def having(self, info: ResourceInfo, namespace: str, field: str, value: str, words: Sequence[str]) -> Iterator[Obj]:
-        """The objects of a namespace ("" for all) whose selectable field has this value, and that have one of `words`
-        as a key or a text. Found by an index; each is only decoded when it is its turn.
+        """Yields objects whose selectable `field` equals `value` and whose JSON has one of `words` as a key or string.
+
+        An empty namespace means all. Uses an index, and decodes lazily.
         """
 
     async def get_latest(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
-        """Reads the store itself, linearizable."""
+        """Reads an object from etcd with a linearizable read. Returns None if it does not exist."""
 
     async def find(self, info: ResourceInfo, namespace: str, name: str) -> Obj | None:
-        """From the cache, or else from the store: the cache may be behind."""
+        """Returns an object from the watch cache or, since that may lag, from etcd. None if it does not exist."""
         return self.get(info, namespace, name) or await self.get_latest(info, namespace, name)
 
     async def needed(self, info: ResourceInfo, namespace: str, name: str, newest: bool = False) -> Obj:
-        """Like `find`, or like `get_latest` for the `newest` state. Raises StatusError 404 if there is none."""
+        """Returns an object, bypassing the cache if `newest`. Raises StatusError 404 if it does not exist."""
         found = await (self.get_latest if newest else self.find)(info, namespace, name)
         if found is None:
             raise not_found(info.plural, info.group, name)
@@ -215,7 +223,7 @@ class Objects(Protocol):
                 await self.create(info, obj)
 
     async def update(self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None]) -> Obj:
-        """`change` gets a copy of the newest object and returns the new one or None; it may run several times."""
+        """Updates an object, retrying on conflict. `change` gets a copy and returns the new object, or None to skip."""
 
     async def update_raw(
         self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None]
@@ -223,7 +231,7 @@ class Objects(Protocol):
         """Like `update`, but stores the result of `change` unchanged, including its status."""
 
     async def delete(self, info: ResourceInfo, namespace: str, name: str) -> None:
-        """Does nothing if the object is absent."""
+        """Deletes an object; does nothing if it does not exist."""
 
     def on_change(self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None]) -> None:
         """Calls `callback(old, new)` for every present object and then for every change, in order, on the event loop's
@@ -234,7 +242,7 @@ class Objects(Protocol):
         """Returns when the cache of this built-in resource holds everything that was stored before the call."""
 
     async def prepared(self, info: ResourceInfo) -> None:
-        """Returns when the cache is filled. That of a custom kind is empty at its first use."""
+        """Waits until the resource's watch cache is loaded. A custom resource's cache is empty on first use."""
 
 
 # -- Requests that are not about stored objects
@@ -255,19 +263,21 @@ class Call(Struct, frozen=True):
     user: User
     query: Sequence[tuple[str, str]]
     headers: Mapping[str, str]
-    #: For the answer's headers.
+    #: For the response's headers.
     warnings: list[str] = []
     #: For the audit log.
     annotations: dict[str, str] = {}
 
 
 class Connector(Protocol):
-    """Answers pods/{log,exec,attach,portforward,proxy}, nodes/proxy and services/proxy, and sends the answer itself."""
+    """Handles pods/{log,exec,attach,portforward,proxy}, nodes/proxy or services/proxy, and sends the
+    response itself.
+    """
 
     async def __call__(self, call: Call, scope: Scope, receive: Receive, send: Send) -> None: ...
 
 
 class Answerer(Protocol):
-    """Answers resources that can only be created, such as TokenReview, the access reviews and serviceaccounts/token."""
+    """Handles a create-only virtual resource, such as TokenReview, the access reviews or serviceaccounts/token."""
 
     async def __call__(self, call: Call, body: Obj) -> Obj: ...

@@ -1,6 +1,4 @@
-"""Objects that an apiserver maintains in `kube-system` while it runs: a Lease that shows it is alive, and the date
-since which uses of old tokens are recorded.
-"""
+"""Maintains the apiserver's identity Lease and the legacy ServiceAccount token tracking ConfigMap in kube-system."""
 
 import hashlib
 import logging
@@ -18,14 +16,14 @@ log = logging.getLogger(__name__)
 NAMESPACE = "kube-system"
 LABEL, VALUE = "apiserver.kubernetes.io/identity", "kube-apiserver"
 LEASE_SECONDS = 3600
-#: Upstream renews the same Lease every ten seconds, which nobody needs and each disk feels.
+#: Upstream renews this Lease every ten seconds, which causes needless disk writes.
 RENEW_SECONDS = LEASE_SECONDS / 12
 RETRY_SECONDS = 10.0
 TRACKING = "kube-apiserver-legacy-service-account-token-tracking"
 
 
 def lease_name(hostname: str) -> str:
-    """The same name that upstream computes for this host, so that either program finds the other's Lease."""
+    """Returns the identity Lease name for a host. It matches kube-apiserver's, so each finds the other's Lease."""
     parts = (hostname.encode(), VALUE.encode())
     digest = hashlib.sha256(b"".join(len(one).to_bytes(2, "big") + one for one in parts)).digest()
     return f"apiserver-{b32encode(digest[:16]).decode().rstrip('=').lower()}"
@@ -40,7 +38,9 @@ class Presence:
         self._holder = f"{self._name}_{uuid4()}"
 
     async def keep(self) -> None:
-        """Runs for ever."""
+        """Renews the identity Lease, maintains the token tracking ConfigMap and deletes expired Leases.
+        Runs forever.
+        """
         swept = float("-inf")
         while True:
             now, pause = self._clock.monotonic(), RENEW_SECONDS

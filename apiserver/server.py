@@ -1,6 +1,6 @@
-"""The steps that every request passes through: limits, authentication, authorisation, the verb, the log.
+"""The handler chain of every request: timeout, authentication, flow control, authorization, dispatch and logging.
 
-This is a plain ASGI application; requests outside the API go on to the shell (health, version, metrics, documents).
+This is a plain ASGI application. Non-resource requests (health, version, metrics, discovery) go to `shell.py`.
 """
 
 import asyncio
@@ -50,7 +50,7 @@ BUSY_TEXT = b"Too many requests, please try again later.\n"
 _ALWAYS_OPEN = frozenset(("/healthz", "/livez", "/readyz"))
 
 
-#: Returns the handler if another server answers the request, None if this one does.
+#: Returns the proxy handler if an extension API server serves the request, otherwise None.
 Elsewhere = Callable[[Exchange], Callable[[Exchange], Awaitable[None]] | None]
 
 
@@ -62,7 +62,7 @@ class RequestLimits(Struct, frozen=True):
 
 @dataclass(eq=False)
 class ApiServer:
-    """If there is no gate, only the numbers of concurrent reads and writes are limited."""
+    """The apiserver's ASGI application. Without `gate` (APF), only the max-in-flight limits apply."""
 
     core: Core
     authenticator: Authenticator
@@ -83,6 +83,7 @@ class ApiServer:
         return self.answer(Exchange(scope, receive, send))
 
     async def answer(self, exchange: Exchange) -> None:
+        """Handles one request within its timeout, turns any error into a response, and records metrics."""
         started = self.core.clock.monotonic()
         task = None if exchange.target.is_long else asyncio.current_task()
         timer: asyncio.TimerHandle | None = None
@@ -131,12 +132,12 @@ class ApiServer:
 
         has_permission = sink is not None and sink.more_body and target.verb in _WITH_BODY and not target.is_long
         if has_permission:
-            # A client that sends slowly takes no place that others need. It is only asked for what will be read.
+            # Buffer the body first, so that a slow client holds no seat; but only if the body is going to be read.
             await self._permit(exchange)
             if not body.is_too_long(exchange):
                 await sink.gathered(body.MAX_BODY_BYTES)
 
-        # The request takes a place. A watch keeps it until its answer begins, and connections need none.
+        # Acquire a seat. A watch holds it until its response starts; other long-running requests need none.
         is_write, ticket = target.verb not in _READS and target.resource != "", None
         if gate is not None and (target.verb == "watch" or not target.is_long):
             flow = gate.flow(exchange)
@@ -153,8 +154,8 @@ class ApiServer:
         try:
             if not has_permission:
                 await self._permit(exchange)
-            if self.elsewhere is not None and (answer := self.elsewhere(exchange)) is not None:
-                await answer(exchange)
+            if self.elsewhere is not None and (handler := self.elsewhere(exchange)) is not None:
+                await handler(exchange)
             elif target.resource:
                 await dispatch.dispatch(self.core, exchange)
             else:
@@ -186,8 +187,8 @@ class ApiServer:
         """The user as whom the request is carried out, after impersonation."""
         user = await self._proven(exchange)
         if exchange.request_head.impersonates:
-            asked = attributes_of(user, exchange)
-            user, exchange.constraint = await impersonate(asked, exchange.headers, self.authorizer)
+            attributes = attributes_of(user, exchange)
+            user, exchange.constraint = await impersonate(attributes, exchange.headers, self.authorizer)
         return user
 
     async def _proven(self, exchange: Exchange) -> User:

@@ -1,6 +1,6 @@
-"""Answers all paths that are not resources: discovery, OpenAPI, health, version, documents, pages for people.
+"""Serves the non-resource URLs: discovery, OpenAPI, health, version, metrics, logs and debug endpoints.
 
-`server.py` is the application itself and calls this one.
+`server.py` is the ASGI application and delegates to this handler.
 """
 
 import asyncio
@@ -32,7 +32,7 @@ Message = MutableMapping[str, Any]
 
 @dataclass(eq=False)
 class Shell:
-    """`documents` are the same for as long as the server runs; `live` has what answers itself, by path."""
+    """Routes non-resource requests. `documents` maps paths to static responses, and `live` maps paths to handlers."""
 
     discovery: Discovery
     openapi: OpenApi
@@ -103,6 +103,7 @@ class Shell:
 
 
 def paths(groups: Groups, health: ApiserverHealth, documents: Mapping[str, Document]) -> list[str]:
+    """Returns the sorted list of paths that `GET /` reports."""
     found = ["/api", "/api/v1", "/apis", "/apis/"]
     for group, versions in groups:
         if group:

@@ -1,8 +1,8 @@
 """Several processes serve one port. This module starts them, restarts them, and stops them.
 
 All take connections from one listening socket, so a busy one gets few, and one that hangs gets none. Each has its own
-watch cache, and the store keeps them consistent, like apiservers on different machines. There are `--workers` of them,
-and up to `--most-workers` while those are busy, since each takes 50 MB and the memory of its caches.
+watch cache, and etcd keeps them consistent, like apiservers on different machines. There are `--workers` of them, and
+up to `--most-workers` while those are busy, since each takes 50 MB and the memory of its caches.
 """
 
 import asyncio
@@ -39,10 +39,10 @@ PAUSE_SECONDS = 1.0
 LOOK_SECONDS = 5.0
 #: One more is started when they compute for this part of the time on average.
 BUSY = 0.7
-#: The last core is for the store and the other services, unless the workers are busy for so many looks. To wait until
-#: they are full would be too late: each connection that moves costs a handshake.
+#: The last core is left to etcd and other components, unless the workers are busy for this many samples. Waiting for
+#: saturation would be too late: each connection that moves costs a handshake.
 BUSY_LOOKS = 6
-#: The last one ends when the others could do all of the work in this part of their time, for so many looks.
+#: The newest worker stops when the others could do all the work at this CPU utilization, for this many samples.
 QUIET, QUIET_LOOKS = 0.2, 120
 #: How often workers compare their loads, and how many times the mean each puts up with.
 BALANCE_SECONDS, TOLERATED = 1.0, 1.2
@@ -52,7 +52,7 @@ _ROW = struct.Struct("III")
 
 
 class Worker(msgspec.Struct, frozen=True):
-    """One of `count` workers at its start."""
+    """The identity and inherited file descriptors of an apiserver worker process, one of `count` when it started."""
 
     index: int = 0
     count: int = 1
@@ -73,7 +73,10 @@ class Worker(msgspec.Struct, frozen=True):
         return not self.mailboxes
 
     def share(self, load: int | None, connections: int = 0) -> tuple[float, float, int]:
-        """Tells the others of itself; None: it takes no clients. Returns both means, and how many workers take some."""
+        """Publishes this worker's load, or None if it accepts no clients.
+
+        Returns the mean load, the mean number of connections, and the number of accepting workers.
+        """
         os.pwrite(self.loads, _ROW.pack(load is not None, load or 0, connections), self.index * _ROW.size)
         rows = _ROW.iter_unpack(os.pread(self.loads, os.fstat(self.loads).st_size, 0))
         count, loads, connections = map(sum, zip(*rows, strict=True))
@@ -81,10 +84,10 @@ class Worker(msgspec.Struct, frozen=True):
 
 
 async def balance(worker: Worker, state: ServiceState) -> None:
-    """Sends clients away while more requests wait here than at other workers, and leaves them new ones. Runs for ever.
+    """Sheds clients and delays accepts while this worker has more pending requests than the others. Runs forever.
 
-    Connections last: the first worker keeps all nodes that came before the others began, however idle these are.
-    And of idle workers, the same one may always wake first.
+    Connections are long-lived: otherwise the first worker would keep every node that connected before the others
+    started, however idle those are. And among idle workers, the same one may always wake first.
     """
     before = load = surplus = 0
 
@@ -106,7 +109,7 @@ async def balance(worker: Worker, state: ServiceState) -> None:
 
 
 def started_by_another() -> Worker | None:
-    """What this process is, if the first worker has started it; it then ends with that one."""
+    """Returns this process's `Worker` if the first worker spawned it, otherwise None. It then exits with its parent."""
     if VARIABLE not in os.environ:
         return None
     worker = msgspec.json.decode(os.environ.pop(VARIABLE), type=Worker)
@@ -117,7 +120,10 @@ def started_by_another() -> Worker | None:
 
 
 class Others:
-    """The workers beside the `first` one, which has its port open: at least its `count` and at most `most` with it."""
+    """Supervises and autoscales the additional worker processes, once `first` has opened the port.
+
+    The total, including `first`, stays between `first.count` and `most`.
+    """
 
     def __init__(self, first: Worker, most: int, clock: Clock) -> None:
         self._first, self._clock = first, clock
@@ -130,7 +136,7 @@ class Others:
         self._is_settled = False
 
     async def keep(self) -> None:
-        """Runs until it is cancelled; then the others have ended, too."""
+        """Scales the worker processes with CPU load until cancelled, then stops them."""
         try:
             while True:
                 while len(self._tasks) + 1 < self._least:
@@ -239,7 +245,7 @@ def listening(loads: int) -> list[int]:
 
 
 async def exposition(worker: Worker) -> bytes:
-    """The metrics of this process, or of all workers; a worker that does not answer is left out."""
+    """Returns the metrics of this process, or of all workers that respond."""
     if worker.is_alone:
         return await asyncio.to_thread(metrics.exposition)
     indexes = sorted({worker.index, *listening(worker.loads)})

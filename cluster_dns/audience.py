@@ -21,7 +21,10 @@ Network = IPv4Network | IPv6Network
 
 
 class Audience:
-    """`cluster_cidrs` are pod ranges that are not in the nodes' podCIDRs. The watch of Nodes adds the others."""
+    """The source IPs that may query the DNS server.
+
+    `cluster_cidrs` are pod CIDRs outside the nodes' podCIDRs. The Node watch adds the rest.
+    """
 
     def __init__(self, cluster_cidrs: Iterable[str] = ()) -> None:
         #: How many nodes (or flags) have each range; a single address is a range of one.
@@ -39,7 +42,9 @@ class Audience:
         self._sizes = +self._sizes
 
     def admits(self, source: str) -> bool:
-        """Logs the first refused senders. The cost does not depend on the number of nodes."""
+        """Returns whether a source IP may send queries, and logs the first denied clients. The cost does not depend on
+        the number of nodes.
+        """
         address = ip_address(source.partition("%")[0])
         if address.version == 6 and address.ipv4_mapped is not None:
             address = address.ipv4_mapped
@@ -58,7 +63,7 @@ class Audience:
 
 
 def ranges_of(node: Node | None) -> frozenset[Network]:
-    """The node's addresses and its pods' ranges."""
+    """Returns the node's IPs and pod CIDRs as networks."""
     if node is None:
         return frozenset()
     found: set[Network] = set()

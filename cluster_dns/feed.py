@@ -1,4 +1,4 @@
-"""Updates the zone and the audience from the watches; nothing else writes to them."""
+"""Informer event handlers that update the zone and the client ACL; nothing else writes to them."""
 
 from apimachinery.selectable import NO_HEARTBEATS
 from cluster_dns.audience import Audience
@@ -9,7 +9,9 @@ from kubeclient.views import Namespace
 
 
 def feed(informers: Informers, zone: Zone, audience: Audience) -> None:
-    """Call it before `informers.run()`; zone and audience are complete when the informers are synced."""
+    """Registers the handlers. Call it before `informers.run()`; zone and ACL are complete once the informers have
+    synced.
+    """
     namespaces, services = informers.of("/api/v1/namespaces", Namespace), informers.of("/api/v1/services", Service)
 
     def on_slice(old: EndpointSlice | None, new: EndpointSlice | None) -> None:

@@ -58,6 +58,8 @@ class HostResolvers:
 
 
 class Forwarder:
+    """Forwards DNS queries to upstream resolvers, with failover."""
+
     def __init__(self, resolvers: Callable[[], Sequence[str]], rng: Rng, clock: Clock, port: int = 53) -> None:
         self._resolvers = resolvers
         self._best = ""
@@ -68,7 +70,7 @@ class Forwarder:
         self._silent: dict[str, bool] = {}
 
     async def ask(self, query: bytes, over_tcp: bool) -> bytes:
-        """The answer, with the query's own id. Raises NoAnswer."""
+        """Forwards a query and returns the response, with the query's ID. Raises `NoAnswer`."""
         for resolver in sorted(self._resolvers(), key=lambda one: one != self._best):  # keeps the others' order
             if self._silent.get(resolver):
                 continue

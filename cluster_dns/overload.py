@@ -25,7 +25,9 @@ def queue_fill(listener: socket.socket) -> float:
 
 
 class LoadShedder:
-    """`fill` returns the `queue_fill` of the server's socket."""
+    """Drops the busiest clients' queries while the receive buffer is nearly full. `fill` returns the `queue_fill` of
+    the server's socket.
+    """
 
     def __init__(self, fill: Callable[[], float]) -> None:
         self._fill = fill

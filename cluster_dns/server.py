@@ -47,7 +47,7 @@ log = logging.getLogger(__name__)
 
 
 class DnsServer(asyncio.DatagramProtocol):
-    """The task group must exist longer than the server."""
+    """Serves DNS over UDP and TCP. The task group must outlive the server."""
 
     _datagrams: asyncio.DatagramTransport
 

@@ -6,12 +6,14 @@ from contextlib import contextmanager
 
 
 class NoShare(Exception):
-    """The client has enough places."""
+    """The client already holds its fair share of slots."""
 
 
 class Shares:
-    """A client gets another place only while it has fewer than are free. So one alone can have half of them, and
-    the next one half of the rest. Those that keep taking and leaving places end up with equal shares.
+    """A concurrency limit that is shared fairly among clients.
+
+    A client gets another slot only while it holds fewer than are free. So a single client can hold half, and the next
+    half of the rest. Clients that keep acquiring and releasing slots converge on equal shares.
     """
 
     def __init__(self, places: int) -> None:
@@ -20,7 +22,7 @@ class Shares:
 
     @contextmanager
     def place(self, client: str) -> Iterator[None]:
-        """`client` is an address. Raises NoShare at once; nobody waits."""
+        """Holds a slot for a client IP during the `with` block. Raises `NoShare` instead of waiting."""
         if self._held[client] >= self._free:
             raise NoShare(f"{client} has {self._held[client]} under way")
         self._free -= 1

@@ -81,12 +81,14 @@ def next_name(response: dns.message.Message) -> dns.name.Name | None:
 
 
 def follow(query: dns.message.Message, target: dns.name.Name) -> dns.message.Message:
-    """The same question about another name."""
+    """Returns a query of the same record type for a CNAME's target."""
     return dns.message.make_query(target, query.question[0].rdtype)
 
 
 def add(section: list[dns.rrset.RRset], records: tuple[DnsRecord, ...]) -> None:
-    """A set for each record: they keep this order, and the writer leaves out single ones if the answer is too long."""
+    """Appends records to a message section, one RRset each, so that they keep their order and truncation drops single
+    records.
+    """
     section += map(_record_set, records)
 
 
@@ -96,13 +98,17 @@ def _record_set(record: DnsRecord) -> dns.rrset.RRset:
 
 
 def empty_response(query: dns.message.Message, code: int) -> dns.message.Message:
-    """Never padded: that hides nothing without encryption, and would make a full datagram too long."""
+    """Returns a response with an rcode and no records. It is never padded: that hides nothing without encryption, and
+    would make a full datagram too long.
+    """
     response = dns.message.make_response(query, recursion_available=True, pad=0)
     response.set_rcode(dns.rcode.Rcode(code))
     return response
 
 
 def to_datagram(response: dns.message.Message, query: dns.message.Message) -> bytes:
-    """As many records as the client's buffer holds; TC tells it to ask for all by TCP, which many clients never do."""
+    """Encodes a response for UDP, with as many records as the client's buffer holds. The TC flag tells the client to
+    retry over TCP, which many never do.
+    """
     size = max(MIN_UDP_SIZE, min(query.payload, UDP_SIZE)) if query.edns >= 0 else MIN_UDP_SIZE
     return response.to_wire(max_size=size, prefer_truncation=True)

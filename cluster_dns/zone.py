@@ -37,7 +37,9 @@ MANAGED_BY, OF_PODS = "endpointslice.kubernetes.io/managed-by", "endpointslice-c
 
 @dataclass(frozen=True, slots=True, order=True)
 class DnsRecord:
-    """`data` is in presentation format: an address, `target`, or `priority weight port target`."""
+    """A DNS resource record. `data` is in presentation format: an address, `target`, or `priority weight
+    port target`.
+    """
 
     name: str
     type: str
@@ -84,7 +86,9 @@ class Zone:
         self._point((key, ""), addresses_of(before), addresses_of(service))
 
     def set_slice(self, service: str, name: str, piece: views.EndpointSlice | None) -> None:
-        """`service` is the owner by label; after a change of that label, set None for the old owner first."""
+        """Stores an EndpointSlice, or removes it if None. `service` is the owner by label; if that label changes, first
+        remove the slice from the old owner.
+        """
         group = self.slices.setdefault(service, {})
         before = group.pop(name, None)
         if piece is not None:
@@ -196,7 +200,9 @@ class Zone:
 
 @dataclass(frozen=True, slots=True)
 class EndpointTarget:
-    """`host` is "" for the Service's own addresses, which have no name before that of the Service."""
+    """An IP and its ports, to which a Service's name resolves. `host` is the endpoint's hostname, or "" for a cluster
+    IP.
+    """
 
     address: str
     host: str
@@ -227,7 +233,9 @@ def addresses_of(service: views.Service | None) -> list[str]:
 
 
 def named_addresses(piece: views.EndpointSlice | None) -> list[str]:
-    """Those of pods, of headless Services, and with a host name. Others may have a name outside of the cluster."""
+    """Returns the IPs of an EndpointSlice that get PTR records: pods, endpoints of headless Services, and endpoints
+    with a hostname. Other IPs may have a name outside the cluster.
+    """
     if piece is None:
         return []
     labels = piece.metadata.labels
@@ -240,6 +248,6 @@ def address_record(name: str, address: str) -> DnsRecord:
 
 
 def found(kind: str, records: Iterable[DnsRecord]) -> ZoneAnswer:
-    """Only records of the requested type; NODATA if the name only has others."""
+    """Returns an answer with the records of the requested type, or NODATA if there are none."""
     matching = tuple(r for r in records if kind in (r.type, "ANY"))
     return ZoneAnswer(ZoneOutcome.FOUND if matching else ZoneOutcome.NODATA, matching)

@@ -1,4 +1,4 @@
-"""Tells neighbours who has an address."""
+"""Builds gratuitous ARP frames, which announce the owner of an IP address."""
 
 import socket
 import struct

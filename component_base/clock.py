@@ -9,6 +9,8 @@ from typing import Protocol
 
 
 class Clock(Protocol):
+    """A source of wall time, monotonic time and sleeps, which tests replace with virtual time."""
+
     def now(self) -> float:
         """Wall time in seconds since the epoch: for timestamps that others read, never for durations."""
 
@@ -19,6 +21,8 @@ class Clock(Protocol):
 
 
 class SystemClock:
+    """The real clock of the operating system."""
+
     now = staticmethod(time.time)
     monotonic = staticmethod(time.monotonic)
 

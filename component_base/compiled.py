@@ -47,7 +47,7 @@ def checksum(source: str) -> int:
 
 
 def prefer() -> str:
-    """Installs the finder if it can; returns the result as a sentence for people."""
+    """Installs the import finder if the compiled modules are up to date; returns a human-readable status."""
     if os.environ.get(_SWITCH) == "no":
         return f"not used: {_SWITCH}=no"
     try:

@@ -1,7 +1,7 @@
-"""Time limits for many things at once, hardly any of which reaches its limit.
+"""Timeouts for many concurrent requests, with a single timer.
 
-A timer for each request would cost more than much of the request's work. Things with the same limit reach it in the
-order in which they began, so one timer, set for the oldest, is enough.
+A timer for each request would cost more than much of the request's work, and few requests time out. Requests with the
+same timeout expire in the order in which they began, so one timer for the oldest is enough.
 """
 
 import asyncio
@@ -12,7 +12,7 @@ T = TypeVar("T", bound=Hashable)
 
 
 class Deadlines(Generic[T]):
-    """Calls `late` with each thing that has not ended `seconds` after it began."""
+    """Calls `late` with each item that has not ended `seconds` after it began."""
 
     def __init__(self, seconds: float, late: Callable[[T], None]) -> None:
         self._seconds = seconds
@@ -32,7 +32,7 @@ class Deadlines(Generic[T]):
             self._timer = loop.call_later(self._seconds, self._look)
 
     def end(self, one: T) -> None:
-        """Does nothing for a thing that was late or has ended already."""
+        """Cancels an item's timeout. Does nothing if it has already expired or ended."""
         self._running.pop(one, None)
 
     def _look(self) -> None:

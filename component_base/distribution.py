@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 
 class Distribution:
-    """`counts` has one number for each bound, and one for values above all bounds."""
+    """Histogram buckets. `counts` has one count for each upper bound, and one for values above all bounds."""
 
     __slots__ = ("bounds", "counts", "sum")
 

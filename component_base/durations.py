@@ -10,7 +10,7 @@ _PART = re.compile(r"([0-9]+\.?[0-9]*|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)")
 
 
 def nanoseconds(text: str) -> int:
-    """A bare `0` is allowed. Raises ValueError."""
+    """Parses a Go duration into nanoseconds. A bare `0` is allowed. Raises ValueError."""
     body = text[1:] if text[:1] in ("-", "+") else text
     total = 0
     for number, unit in _PART.findall(body):
@@ -22,12 +22,12 @@ def nanoseconds(text: str) -> int:
 
 
 def parse_duration(text: str) -> float:
-    """In seconds. Raises ValueError."""
+    """Parses a Go duration into seconds. Raises ValueError."""
     return nanoseconds(text) / SECOND
 
 
 def format_duration(seconds: float) -> str:
-    """250ms, 10s, 1m30s, 1h0m0s."""
+    """Formats seconds as a Go duration: 250ms, 10s, 1m30s, 1h0m0s."""
     if 0 < seconds < 1:
         return f"{_trim(seconds * 1e3)}ms" if seconds >= 1e-3 else f"{_trim(seconds * 1e6)}µs"
     minutes, rest = divmod(round(seconds, 9), 60)

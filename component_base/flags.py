@@ -14,12 +14,12 @@ from typing import Any, NoReturn
 
 from component_base.durations import format_duration, parse_duration
 
-#: All that there are, each with the value that it keeps, or None if it can be switched.
+#: Returns all feature gates, each with its locked value, or None if it can be changed.
 Features = Callable[[], Mapping[str, bool | None]]
 
 
 def parse_boolean(text: str) -> bool:
-    """Go's spellings of a boolean. Raises ValueError."""
+    """Parses a boolean like Go's strconv.ParseBool. Raises ValueError."""
     if text in ("1", "t", "T", "true", "TRUE", "True"):
         return True
     if text in ("0", "f", "F", "false", "FALSE", "False"):
@@ -32,7 +32,7 @@ def parse_strings(text: str) -> tuple[str, ...]:
 
 
 def parse_mapping(text: str, alone: str | None = None) -> dict[str, str]:
-    """`a=1,b=2`. A key without a value has the value `alone`. Raises ValueError."""
+    """Parses `a=1,b=2` into a dict. A key without a value gets the value `alone`. Raises ValueError."""
     result = {}
     for pair in filter(None, text.split(",")):
         key, equals, value = pair.partition("=")
@@ -44,6 +44,8 @@ def parse_mapping(text: str, alone: str | None = None) -> dict[str, str]:
 
 @dataclass(frozen=True, slots=True)
 class Flag:
+    """The declaration of one command-line flag."""
+
     name: str
     default: Any
     help: str
@@ -54,7 +56,7 @@ class Flag:
 
 
 class Values(dict[str, Any]):
-    """Typed values by flag name; `given(name)` tells whether the user set it. `kinds` are those of the flags."""
+    """Parsed flag values by name. `given(name)` tells whether the user set a flag; `kinds` has each flag's type."""
 
     def __init__(
         self, values: Mapping[str, Any], given: frozenset[str], kinds: Mapping[str, str] | None = None
@@ -70,16 +72,18 @@ class Values(dict[str, Any]):
 
 
 class FileOfFlags(dict[str, Any]):
-    """The value of a flag whose file sets others, too: their values by name. `content` is what else the file says."""
+    """Flag values read from a configuration file, by flag name. `content` holds the rest of the file."""
 
     content: Any = None
 
 
 class FlagError(Exception):
-    """The text is one sentence that begins with the flag."""
+    """An invalid command line. The message is one sentence that begins with the flag."""
 
 
 class FlagSet:
+    """Declares and parses the command-line flags of one component."""
+
     def __init__(self, program: str, summary: str) -> None:
         self.program = program
         self.summary = summary
@@ -89,7 +93,7 @@ class FlagSet:
         self.add(Flag(name, default, help, "string", str, required=required))
 
     def choice(self, name: str, default: str, choices: Sequence[str], help: str) -> None:
-        """An empty choice is allowed, but not shown."""
+        """Declares a flag that takes one of `choices`. An empty choice is allowed, but not shown in the help."""
         named = [one for one in choices if one]
 
         def parse(text: str) -> str:
@@ -116,7 +120,7 @@ class FlagSet:
         self.add(Flag(name, default, help, "int", parse))
 
     def port(self, name: str, default: int, help: str) -> None:
-        """A TCP port; 0 lets the system choose, or turns the listener off where the help says so."""
+        """Declares a TCP port flag; 0 lets the system choose, or disables the listener where the help says so."""
         self.integer(name, default, help, 0, 65535)
 
     def number(self, name: str, default: float, help: str) -> None:
@@ -141,7 +145,10 @@ class FlagSet:
         self.add(Flag(name, dict(default), help, "key=value,…", parse_mapping, repeated=True))
 
     def switches(self, name: str, help: str, alone: str | None = None, known: Features | None = None) -> None:
-        """What is named is switched on or off. `alone`: what a name without a value means; by default it is refused."""
+        """Declares a flag of `name=true|false` pairs, such as --feature-gates.
+
+        `alone` is the value of a name without `=`; by default such a name is rejected.
+        """
 
         def parse(text: str) -> dict[str, bool]:
             chosen = {key: parse_boolean(value) for key, value in parse_mapping(text, alone).items()}
@@ -168,17 +175,17 @@ class FlagSet:
     def parse(
         self, arguments: Sequence[str] | None = None, check: Callable[[Values], object] = lambda values: None
     ) -> Values:
-        """Typed values of `arguments` (sys.argv by default). Ends the process on --help (0) and on an error (2).
+        """Parses `arguments` (sys.argv by default). Exits with code 0 on --help and 2 on an error.
 
-        `check` raises ValueError for values that do not go together. Flags before --help must be valid, as upstream.
+        `check` raises ValueError for conflicting values. Flags before --help must be valid, as upstream.
         """
         arguments = sys.argv[1:] if arguments is None else arguments
-        asked = next((at for at, argument in enumerate(arguments) if argument in ("-h", "--help")), None)
+        help_index = next((at for at, argument in enumerate(arguments) if argument in ("-h", "--help")), None)
         try:
-            values = self.parse_or_raise(arguments) if asked is None else self._read(arguments[:asked])
-            if asked != 0:
+            values = self.parse_or_raise(arguments) if help_index is None else self._read(arguments[:help_index])
+            if help_index != 0:
                 check(values)
-            if asked is None:
+            if help_index is None:
                 return values
             try:
                 print(self.usage(), flush=True)
@@ -234,7 +241,7 @@ class FlagSet:
 
 
 def shown(value: Any, kind: str = "") -> str:
-    """In Go's notation; `kind` is that of a flag."""
+    """Formats a flag value in Go's notation; `kind` is the flag's type."""
     if kind == "duration":
         return format_duration(value)
     if isinstance(value, list | tuple):
@@ -252,6 +259,6 @@ def _nearest(name: str, known: Iterable[str], prefix: str = "") -> str:
 
 
 def fail(program: str, sentence: str) -> NoReturn:
-    """Ends a service that cannot start: one sentence on stderr, exit code 1."""
+    """Prints why a component cannot start to stderr, and exits with code 1."""
     print(f"{program}: {sentence}", file=sys.stderr)
     raise SystemExit(1)

@@ -15,7 +15,10 @@ MAX_RSA_BITS = 16384
 
 
 def load_key(pem: bytes) -> PrivateKeyTypes:
-    """Raises ValueError, TypeError or UnsupportedAlgorithm if it is no unencrypted key, or an unsound one."""
+    """Loads an unencrypted PEM private key.
+
+    Raises ValueError, TypeError or UnsupportedAlgorithm if it is malformed, encrypted or inconsistent.
+    """
     key = serialization.load_pem_private_key(pem, password=None, unsafe_skip_rsa_key_validation=True)
     if isinstance(key, rsa.RSAPrivateKey) and not _is_sound(key.private_numbers()):
         raise ValueError("the numbers of this RSA key do not belong together")

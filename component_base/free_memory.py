@@ -19,7 +19,7 @@ from component_base.clock import Clock
 #: How often to check, and how many seconds of CPU time must have been used since to make it worthwhile.
 LOOK_SECONDS = 60.0
 WORKED_SECONDS = 1.0
-#: At rest, caches are emptied again whenever the process has used so many seconds.
+#: While idle, caches are cleared again whenever the process has used this many CPU seconds.
 CACHED_SECONDS = 10.0
 #: How often memory is returned after that: the store frees old revisions only after up to ten minutes.
 TRIES = 12
@@ -31,7 +31,7 @@ _caches: list[Callable[[], Callable[[], None] | None]] = []
 
 
 def empty_at_rest(empty: Callable[[], None]) -> None:
-    """Calls `empty` when this service is at rest after work. A method does not keep its object alive."""
+    """Registers a function that clears a cache when the process becomes idle. Bound methods are weakly referenced."""
     if isinstance(empty, types.MethodType):
         _caches.append(weakref.WeakMethod(empty, _caches.remove))
     else:
@@ -45,13 +45,13 @@ def empty_caches() -> None:
 
 
 def tune_heap() -> None:
-    """Call it before the process starts its first thread.
+    """Configures glibc's malloc; see mallopt(3). Call it before the process starts its first thread.
 
-    By default, each thread gets a heap of its own, and malloc_trim does not return what is free at the end of such a
-    heap. That kept all the memory that the apiserver's threads had needed to build OpenAPI documents, 20 MB and more.
+    By default each thread gets its own arena, and malloc_trim does not release the free end of such an arena. That
+    retained the 20 MB and more that the apiserver's threads needed to build OpenAPI documents.
 
-    Event loops read TLS with buffers of 256 KB, of which a record fills 16. By default, the C library asks the system
-    for each of them: that made receiving take three times the CPU (findings/asyncio-tls-maps-memory-for-every-read.sh).
+    Event loops read TLS into 256 KB buffers, of which a record fills 16. By default glibc maps each of them anew, which
+    tripled the CPU time for receiving (findings/asyncio-tls-maps-memory-for-every-read.sh).
     """
     choose = getattr(ctypes.CDLL(None), "mallopt", None)
     if choose is not None:
@@ -61,7 +61,10 @@ def tune_heap() -> None:
 
 
 async def give_back(clock: Clock, worked: Callable[[], float] = time.process_time) -> None:
-    """Runs for ever, if the C library has the function. `worked` tells the seconds of CPU time used so far."""
+    """Periodically clears caches when idle and returns free memory to the operating system.
+
+    Runs forever, unless the C library lacks malloc_trim(3). `worked` returns the CPU seconds used so far.
+    """
     trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
     if trim is None:
         return

@@ -29,7 +29,10 @@ _OF_TLS13: Final = ("TLS_AES_128_GCM_SHA256", "TLS_AES_256_GCM_SHA384", "TLS_CHA
 
 @dataclass(frozen=True, slots=True)
 class Handshakes:
-    """`suites` are Go's names; the default is ECDHE with AES-GCM or ChaCha20. TLS 1.3 always allows all of its own."""
+    """The TLS versions and cipher suites that a server allows.
+
+    `suites` are Go's names; the default is ECDHE with AES-GCM or ChaCha20. All TLS 1.3 suites are always allowed.
+    """
 
     least: ssl.TLSVersion = ssl.TLSVersion.TLSv1_2
     most: ssl.TLSVersion = ssl.TLSVersion.MAXIMUM_SUPPORTED
@@ -62,7 +65,7 @@ USUAL: Final = Handshakes()
 
 
 def parse_suites(text: str) -> tuple[str, ...]:
-    """Names with commas between them. Raises ValueError for one that OpenSSL does not have."""
+    """Parses comma-separated Go cipher suite names. Raises ValueError for a suite that OpenSSL lacks."""
     names = tuple(name.strip() for name in text.split(",") if name.strip())
     unknown = [name for name in names if name not in _SUITES and name not in _OF_TLS13]
     if unknown:

@@ -1,9 +1,9 @@
-"""Addresses as URLs and flags write them, and which of them this host has."""
+"""Formats host:port pairs and detects this host's IP addresses."""
 
 import ipaddress
 import socket
 
-#: Nobody has these (RFC 5737 and 3849), so the kernel chooses the way towards the outside.
+#: Documentation addresses (RFC 5737 and 3849), for which the kernel chooses the default route.
 _OUTSIDE = {4: (socket.AF_INET, "192.0.2.1"), 6: (socket.AF_INET6, "2001:db8::1")}
 
 
@@ -13,12 +13,12 @@ def authority(host: str, port: int | str) -> str:
 
 
 def outward_address(version: int = 4) -> str:
-    """The address from which this host reaches others, "" without a way to them. Sends nothing."""
+    """Returns the source IP of the default route, or "" if there is none. Sends no packet."""
     return source_towards(_OUTSIDE[version][1])
 
 
 def source_towards(address: str) -> str:
-    """The address that this host shows to another, or the same one if it is its own. "" without a way there."""
+    """Returns the source IP for packets to `address` (itself, if it is local), or "" if there is no route."""
     family, _ = _OUTSIDE[6 if ":" in address else 4]
     try:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
@@ -30,7 +30,7 @@ def source_towards(address: str) -> str:
 
 
 def has_address(text: str) -> bool:
-    """Whether a program on this host could listen on the address."""
+    """Returns whether the IP address is local, so that a socket can be bound to it."""
     try:
         family, _ = _OUTSIDE[ipaddress.ip_address(text).version]
         with socket.socket(family, socket.SOCK_DGRAM) as probe:

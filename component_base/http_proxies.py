@@ -6,8 +6,9 @@ from urllib.parse import urlsplit
 
 
 def from_environment(server: str, environ: Mapping[str, str]) -> str | None:
-    """HTTPS_PROXY, or HTTP_PROXY for a server without TLS, unless NO_PROXY lists the server: its name, a domain above
-    it, its address, a range of addresses, or `*`. This host itself is always reached directly.
+    """Returns the proxy URL for a server from HTTPS_PROXY or HTTP_PROXY, or None to connect directly.
+
+    NO_PROXY may list the server's name, a parent domain, its IP, a CIDR, or `*`. Loopback is never proxied.
     """
     url = urlsplit(server)
     host = (url.hostname or "").rstrip(".")

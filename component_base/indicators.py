@@ -1,4 +1,4 @@
-"""What the health checks of this process have said, for the page `/metrics/slis` of every service (KEP-3466)."""
+"""Health check results as SLI metrics, served by every component at `/metrics/slis` (KEP-3466)."""
 
 from collections import Counter
 
@@ -9,10 +9,10 @@ _latest: dict[tuple[str, str], bool] = {}
 _counts: Counter[tuple[str, str, str]] = Counter()
 
 
-def note(kind: str, name: str, well: bool) -> None:
-    """Every check calls this whenever it is asked. `name` must be one of a few."""
-    _latest[kind, name] = well
-    _counts[kind, name, "success" if well else "error"] += 1
+def note(kind: str, name: str, healthy: bool) -> None:
+    """Records the result of a health check. `name` becomes a label, so it must have low cardinality."""
+    _latest[kind, name] = healthy
+    _counts[kind, name, "success" if healthy else "error"] += 1
 
 
 def exposition() -> bytes:

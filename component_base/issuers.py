@@ -1,7 +1,7 @@
-"""Finds the issuer of a certificate: a trusted authority, or a chain of intermediate ones that leads to it.
+"""Builds the chain from a certificate to a trusted CA, through intermediate CAs if needed.
 
-The rules are those of Go's crypto/x509, which Kubernetes' users know: signatures count, not names, and a certificate
-that is itself among the trusted ones needs no issuer.
+The rules are those of Go's crypto/x509: signatures count, not names, and a certificate that is itself trusted needs no
+issuer.
 """
 
 import _ssl
@@ -14,8 +14,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 from cryptography.x509.verification import Criticality, ExtensionPolicy, PolicyBuilder, Store, VerificationError
 
-#: The most intermediate authorities between a certificate and a trusted one. Strangers send them, and each one
-#: multiplies the number of possible chains.
+#: The maximum number of intermediate CAs. Untrusted clients send them, and each multiplies the possible chains.
 MAX_BETWEEN = 4
 #: The certificate and its issuers; the last one is trusted.
 Issued = tuple[x509.Certificate, ...]
@@ -30,9 +29,9 @@ def sent(connection: ssl.SSLObject | ssl.SSLSocket) -> tuple[bytes, ...]:
 
 
 def find(der: bytes, others: Sequence[bytes], authorities: Sequence[x509.Certificate], now: float) -> Issued | None:
-    """None if no trusted authority has issued it. Raises ValueError for unreadable certificates.
+    """Returns the chain from a DER certificate to a trusted CA, or None. Raises ValueError for malformed certificates.
 
-    `others` are the further certificates the peer sent. The caller checks all dates.
+    `others` are the additional certificates that the peer sent. The caller checks all validity periods.
     """
     certificate = x509.load_der_x509_certificate(der)
     if certificate in authorities:
@@ -62,7 +61,7 @@ def _has_issued(authority: x509.Certificate, certificate: x509.Certificate) -> b
 
 
 def _may_issue(authority: x509.Certificate) -> bool:
-    """Whether the certificate may sign others; old authorities do not say so. Raises ValueError."""
+    """Whether the certificate may sign others; old CAs do not say so. Raises ValueError."""
     values = [one.value for one in authority.extensions]
     return all(one.ca for one in values if isinstance(one, x509.BasicConstraints)) and all(
         one.key_cert_sign for one in values if isinstance(one, x509.KeyUsage)

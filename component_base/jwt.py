@@ -62,7 +62,7 @@ def key_id(key: PublicKey) -> str:
 
 
 def algorithm(key: object) -> str:
-    """Raises ValueError for keys that Kubernetes does not use."""
+    """Returns the JWS algorithm for a key. Raises ValueError for key types that Kubernetes does not use."""
     if isinstance(key, rsa.RSAPublicKey | rsa.RSAPrivateKey):
         return "RS256"
     if isinstance(key, ec.EllipticCurvePublicKey | ec.EllipticCurvePrivateKey) and key.curve.name in _ALGORITHMS:
@@ -75,7 +75,7 @@ def sign(claims: Mapping[str, Any], key: PrivateKey) -> str:
 
 
 def parse(token: str) -> Unverified | None:
-    """None if the text is not a JWS in compact form whose parts are JSON objects."""
+    """Parses a token without verifying it. Returns None unless it is a compact JWS of JSON objects."""
     try:
         found = api_jwt.decode_complete(token, options={"verify_signature": False})
     except exceptions.InvalidTokenError:
@@ -119,7 +119,7 @@ def load_public_keys(path: str | Path) -> list[VerificationKey]:
 
 
 def load_private_key(path: str | Path) -> PrivateKey:
-    """Raises FileNotFoundError, or ValueError naming the file."""
+    """Loads an RSA or ECDSA signing key from a PEM file. Raises FileNotFoundError, or ValueError naming the file."""
     try:
         key = load_key(Path(path).read_bytes())
         algorithm(key)

@@ -1,4 +1,4 @@
-"""Slow measurements: whoever asks gets the last figure with its time, and the next one is made meanwhile."""
+"""Caches slow measurements: callers get the last value with its timestamp while it is refreshed in the background."""
 
 import asyncio
 import logging
@@ -14,13 +14,15 @@ Figure = TypeVar("Figure")
 
 #: Measurements at once; each reads the disk that others need.
 PARALLEL = 4
-#: How long the first to ask for a figure waits for it, as most are there in no time.
+#: How long a caller waits for a key's first measurement; most finish at once.
 PATIENCE = 0.2
 #: A measurement takes at most this share of the time.
 SHARE = 0.1
 
 
 class LastFigures(Generic[Key, Figure]):
+    """A per-key cache of slow measurements, refreshed in the background."""
+
     def __init__(self, measure: Callable[[Key], Awaitable[Figure | None]], clock: Clock, period: float) -> None:
         """`period`: the least seconds between two measurements of the same thing."""
         self._measure, self._clock, self._period = measure, clock, period
@@ -30,7 +32,7 @@ class LastFigures(Generic[Key, Figure]):
         self._slots = asyncio.Semaphore(PARALLEL)
 
     async def of(self, keys: Collection[Key]) -> dict[Key, tuple[float, Figure]]:
-        """Epoch seconds and figure of each; without those that cannot be measured, or not yet."""
+        """Returns (Unix time, value) by key, and starts due refreshes. Keys without a measurement are omitted."""
         now, known = self._clock.monotonic(), self._known
         due = [key for key in keys if key not in self._running and (key not in known or known[key][1] <= now)]
         self._running.update(due)

@@ -1,4 +1,4 @@
-"""`from component_base.late_httpx import httpx`: it takes 3 MB, and is imported when something of it is first used."""
+"""Provides httpx as a lazy import, since loading it takes 3 MB."""
 
 from typing import TYPE_CHECKING
 

@@ -12,7 +12,7 @@ from types import ModuleType
 
 
 def lazily(name: str) -> ModuleType:
-    """The module; its code runs when an attribute is first read. Raises ModuleNotFoundError if it does not exist."""
+    """Imports a module lazily: it runs on first attribute access. Raises ModuleNotFoundError if it does not exist."""
     found = sys.modules.get(name)
     if found is not None:
         return found

@@ -31,7 +31,9 @@ def watched(directories: Path | Iterable[Path], changed: Callable[[], object]) -
 
 
 def memory_file(content: bytes = b"") -> int:
-    """The descriptor of a file in memory without a name; it begins at its end. `/proc/self/fd/N` opens it once more."""
+    """Creates a memfd with `content` and returns its descriptor, positioned at the end. `/proc/self/fd/N`
+    reopens it.
+    """
     flags = 1 | 2  # MFD_CLOEXEC, MFD_ALLOW_SEALING
     if hasattr(os, "memfd_create"):
         descriptor = os.memfd_create("skiff", flags)
@@ -42,14 +44,14 @@ def memory_file(content: bytes = b"") -> int:
 
 
 def connected(address: str) -> socket.socket:
-    """A unix socket, also to an abstract address, which uvloop refuses. Raises OSError, also if the backlog is full."""
+    """Connects to a unix socket, even an abstract one, which uvloop rejects. Raises OSError, also on a full backlog."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as made:
         made.connect(address)
         return made.dup()
 
 
 def process_descriptor(pid: int) -> int:
-    """Readable when the process has ended, see pidfd_open(2). Raises ProcessLookupError."""
+    """Returns a pidfd, which becomes readable when the process exits; see pidfd_open(2). Raises ProcessLookupError."""
     if hasattr(os, "pidfd_open"):
         return os.pidfd_open(pid)
     return _call("syscall", 434, pid, 0)  # its number on all processors; older C libraries have no function for it

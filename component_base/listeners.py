@@ -1,4 +1,4 @@
-"""Finds the program of this node that listens on a port, in the kernel's tables below /proc/net."""
+"""Finds the local process that listens on a port, using the socket tables in /proc/net."""
 
 import contextlib
 import ipaddress
@@ -14,22 +14,22 @@ ANY = ("0.0.0.0", "::")
 
 
 def listener(protocol: str, port: int, addresses: Iterable[str], proc: Path = Path("/proc")) -> str:
-    """`NAME (pid N)` of the program that listens on the port of one of these addresses; "" if none does. Blocks."""
+    """Returns `NAME (pid N)` of the process that listens on the port at any of the addresses, or "". Blocks."""
     wanted = {*addresses, *ANY}
     for address, number, inode in sockets(protocol, proc):
         if number == port and address in wanted:
-            for folder in proc.iterdir():
-                if not folder.name.isdigit():
+            for directory in proc.iterdir():
+                if not directory.name.isdigit():
                     continue
                 with contextlib.suppress(OSError):  # it has ended meanwhile
-                    if any(os.readlink(entry) == f"socket:[{inode}]" for entry in (folder / "fd").iterdir()):
-                        return f"{(folder / 'comm').read_text().strip()} (pid {folder.name})"
+                    if any(os.readlink(entry) == f"socket:[{inode}]" for entry in (directory / "fd").iterdir()):
+                        return f"{(directory / 'comm').read_text().strip()} (pid {directory.name})"
             return "a program of the host"
     return ""
 
 
 def sockets(protocol: str, proc: Path = Path("/proc")) -> Iterator[tuple[str, int, str]]:
-    """(address, port, inode) of each socket that accepts from everywhere. Blocks."""
+    """Yields (address, port, inode) of each listening TCP or unconnected UDP socket. Blocks."""
     if protocol not in _ACCEPTING:
         return
     for table in (protocol, f"{protocol}6"):

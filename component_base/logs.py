@@ -32,6 +32,8 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
+    """Formats each log record as one line of JSON."""
+
     def format(self, record: logging.LogRecord) -> str:
         entry = {"ts": _timestamp(record), "level": record.levelname.lower(), "logger": record.name}
         entry["msg"] = record.getMessage()
@@ -42,7 +44,9 @@ class JsonFormatter(logging.Formatter):
 
 
 def setup(service: str, verbosity: int = 0, logging_format: str = "text") -> None:
-    """`verbosity` like klog's --v: 0-3 logs INFO, from 4 on DEBUG. Libraries log only warnings."""
+    """Configures logging. `verbosity` is like klog's --v: 0-3 logs INFO, 4 and up DEBUG. Libraries log
+    only warnings.
+    """
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter() if logging_format == "json" else TextFormatter())
     root = logging.getLogger()

@@ -45,7 +45,7 @@ class Family:
 
 
 def labelled(names: Iterable[str], values: Iterable[str]) -> str:
-    """The text between the braces of a sample."""
+    """Formats Prometheus labels as `name="value",…`, without braces."""
     escaped = [value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n") for value in values]
     return ",".join([f'{name}="{value}"' for name, value in zip(names, escaped, strict=True)])
 

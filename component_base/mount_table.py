@@ -27,7 +27,7 @@ def mount_of(path: str, mountinfo: str) -> tuple[str, list[str]]:
 
 
 def file_system_options(point: str, mountinfo: str) -> list[str]:
-    """Those of the file system mounted last at this point, which all its mounts share; empty without one."""
+    """Returns the superblock options of the topmost filesystem at a mount point; empty if nothing is mounted."""
     return next((fields[-1].split(",") for at, fields in reversed([*_mounts(mountinfo)]) if at == point), [])
 
 

@@ -24,7 +24,7 @@ def check_call(result: int, what: str) -> None:
 
 
 def mount(source: str, target: str, kind: str, flags: int = 0, data: str = "") -> None:
-    """Raises OSError that names both paths."""
+    """Calls mount(2). Raises an OSError that names both paths."""
     given = source.encode(), target.encode(), kind.encode(), ctypes.c_ulong(flags), data.encode() or None
     check_call(_libc.mount(*given), f"mount {source} on {target}")
 
@@ -53,7 +53,7 @@ def switch_root(root: str) -> None:
 
 
 def bind_for_users(source: str, target: str, namespace: str) -> None:
-    """Binds a folder. There, its files belong to the users that a user namespace, a file, has in their place."""
+    """Creates an ID-mapped bind mount of a directory. `namespace` is the path of the user namespace."""
     tree = _libc.syscall(_OPEN_TREE, _HERE, source.encode(), _CLONE | os.O_CLOEXEC)
     users = os.open(namespace, os.O_RDONLY | os.O_CLOEXEC)
     try:

@@ -32,6 +32,8 @@ BACKDATE = datetime.timedelta(minutes=5)
 
 
 class Usage(Flag):
+    """The extended key usages of a certificate: server and client authentication."""
+
     SERVER = auto()
     CLIENT = auto()
 
@@ -47,12 +49,14 @@ class KeyPair:
     key: bytes
 
     def write(self, certificate_path: Path, key_path: Path) -> None:
-        """Writes the key first, so that a reader of the new certificate always finds the right key."""
+        """Writes the key and then the certificate, so that a reader of the new certificate finds the matching key."""
         write_private(key_path, self.key)
         write_file(certificate_path, self.certificate, 0o644)
 
 
 class CertificateAuthority:
+    """A CA certificate with its private key, which issues certificates."""
+
     def __init__(
         self, certificate: x509.Certificate, key: CertificateIssuerPrivateKeyTypes, clock: Clock | None = None
     ) -> None:
@@ -75,7 +79,7 @@ class CertificateAuthority:
 
     @classmethod
     def load(cls, certificate_path: Path, key_path: Path, clock: Clock | None = None) -> "CertificateAuthority":
-        """Raises FileNotFoundError, or ValueError naming the file that is not a certificate or key."""
+        """Loads a CA from PEM files. Raises FileNotFoundError, or ValueError naming the invalid file."""
         try:
             certificate = x509.load_pem_x509_certificate(certificate_path.read_bytes())
         except ValueError as error:
@@ -118,8 +122,9 @@ class CertificateAuthority:
         key_usages: Collection[str] = ("digital_signature", "key_encipherment"),
         days: float = LEAF_DAYS,
     ) -> bytes:
-        """Issues a certificate for a given public key, as PEM; it never outlives the authority. Without `purposes` or
-        `key_usages`, it is good for all.
+        """Issues a PEM certificate for a public key; it never outlives the CA.
+
+        Empty `purposes` or `key_usages` leave its use unrestricted.
         """
         builder = _validity(days, self._clock, self.certificate.not_valid_after_utc)
         builder = builder.subject_name(subject).issuer_name(self.certificate.subject).public_key(public_key)
@@ -160,7 +165,7 @@ def subject_name(common_name: str, organizations: Sequence[str] = ()) -> x509.Na
 
 
 def place_names(dns: Iterable[str], ips: Iterable[str]) -> list[x509.GeneralName]:
-    """Host names and addresses, each once."""
+    """Returns subject alternative names (SANs) for DNS names and IP addresses, without duplicates."""
     addresses = (x509.IPAddress(ipaddress.ip_address(ip)) for ip in dict.fromkeys(ips))
     return [*map(x509.DNSName, dict.fromkeys(dns)), *addresses]
 

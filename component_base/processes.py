@@ -1,4 +1,4 @@
-"""Processes that this one may not have started: waits for their end, and ends them."""
+"""Inspects, waits for and terminates processes by PID, including processes that are not our children."""
 
 import asyncio
 import contextlib
@@ -11,7 +11,7 @@ from component_base.linux import connected, process_descriptor
 
 
 def text_of(path: Path) -> str:
-    """Stripped; empty if it cannot be read: files of /proc and /sys come and go."""
+    """Returns a file's stripped text, or "" if it is unreadable: files in /proc and /sys come and go."""
     try:
         return path.read_text().strip()
     except OSError:
@@ -19,10 +19,9 @@ def text_of(path: Path) -> str:
 
 
 def birth(pid: int) -> str:
-    """When the process began, in ticks since the host's start; "" if it has ended.
+    """Returns the start time of a process in clock ticks since boot, or "" if it has exited.
 
-    Together with the id this names one process, whatever program it changes to. Its command line would not do: it is
-    empty for a moment while the program changes.
+    With the PID, this identifies a process even across exec(2), during which its command line is briefly empty.
     """
     # The name stands in brackets and may have spaces; the state is the first word after it.
     words = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
@@ -30,7 +29,7 @@ def birth(pid: int) -> str:
 
 
 def cpu_seconds(pid: int) -> float:
-    """How long the process has computed, without its children. Raises OSError if it is gone."""
+    """Returns the CPU seconds used by a process, without its children. Raises OSError if it is gone."""
     words = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(words[11]) + int(words[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -51,9 +50,9 @@ def server_of(path: str) -> int:
 
 
 def wait_for_foreign(pid: int, *, reap: bool = False) -> asyncio.Future[str]:
-    """A future that is done when the process has ended (pidfd, Linux 5.3); its result says how.
+    """Returns a future that resolves to a description of the exit when the process exits (pidfd, Linux 5.3).
 
-    `reap` is for children that this process has not started: a supervisor adopts those of the one before.
+    `reap` is for children that this process did not start: a supervisor adopts those of its predecessor.
     """
     loop = asyncio.get_running_loop()
     ended: asyncio.Future[str] = loop.create_future()
@@ -66,25 +65,25 @@ def wait_for_foreign(pid: int, *, reap: bool = False) -> asyncio.Future[str]:
     def on_end() -> None:
         loop.remove_reader(descriptor)
         os.close(descriptor)
-        said = "ended"
+        description = "ended"
         if reap:
             with contextlib.suppress(ChildProcessError):
-                said = describe_exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
+                description = describe_exit(os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1]))
         if not ended.done():
-            ended.set_result(said)
+            ended.set_result(description)
 
     loop.add_reader(descriptor, on_end)
     return ended
 
 
-async def end_foreign(pid: int, patience_seconds: float, *, reap: bool = False) -> bool:
-    """Sends SIGTERM, and after `patience_seconds` SIGKILL. Waits for the end; returns whether SIGTERM was enough."""
+async def end_foreign(pid: int, grace_seconds: float, *, reap: bool = False) -> bool:
+    """Sends SIGTERM, then SIGKILL after the grace period. Waits for the exit; returns whether SIGTERM was enough."""
     ended = wait_for_foreign(pid, reap=reap)
     for number in (signal.SIGTERM, signal.SIGKILL):
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, number)
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(patience_seconds):
+            async with asyncio.timeout(grace_seconds):
                 await asyncio.shield(ended)
             return number is signal.SIGTERM
     return False

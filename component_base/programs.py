@@ -1,4 +1,4 @@
-"""Runs a program to its end.
+"""Runs a subprocess to completion.
 
 `asyncio.create_subprocess_exec` does the same. But uvloop copies the service's whole address space for it, which costs
 several times the CPU and holds the service up: `findings/uvloop-forks-instead-of-vfork-for-subprocesses.sh`.
@@ -24,7 +24,7 @@ _F_ADD_SEALS, _F_SEAL_GROW = 1033, 4
 
 @dataclass(frozen=True, slots=True)
 class Ended:
-    """`code` is negative if a signal has ended the program."""
+    """The exit code, stdout and stderr of a subprocess. `code` is negative if a signal killed it."""
 
     code: int
     output: bytes
@@ -60,10 +60,10 @@ async def run_program(
     environment: Mapping[str, str] | None = None,
     seconds: float | None = None,
 ) -> Ended:
-    """Gives `data` to the program's standard input. Raises OSError if it cannot be started.
+    """Runs a command to completion with `data` on stdin. Raises OSError if it cannot be started.
 
-    Raises TimeoutError after `seconds`, and TooLarge after `MAX_OUTPUT` bytes. Then, and after a cancellation, the
-    program has been killed.
+    Raises TimeoutError after `seconds`, and TooLarge after `MAX_OUTPUT` bytes. In both cases, and on cancellation, the
+    process is killed.
     """
     # Files in memory: unlike pipes they never fill up, and nobody can keep them open.
     with (

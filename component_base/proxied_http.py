@@ -12,7 +12,7 @@ from component_base.http_proxies import from_environment
 
 
 class ProxiesOfEnvironment(httpx.AsyncBaseTransport):
-    """Redirects are requests of their own: a registry inside may send its clients to storage outside."""
+    """An httpx transport that selects the proxy per request: an internal registry may redirect to external storage."""
 
     def __init__(self, verify: ssl.SSLContext | bool = True) -> None:
         self._verify = verify

@@ -1,4 +1,4 @@
-"""Answers of other servers, which are good for a while."""
+"""A TTL cache for responses from other servers."""
 
 from hashlib import sha256
 from typing import Generic, TypeVar
@@ -10,9 +10,9 @@ MOST_REMEMBERED = 4096
 
 
 class Remembered(Generic[T]):
-    """Caches answers by question, each for its own time; if there are too many, the oldest are dropped.
+    """A cache with a TTL per entry, which evicts the oldest entries when it is full.
 
-    Of questions it keeps digests: they can be long, and contain tokens.
+    Keys are stored as digests, since they can be long and contain tokens.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -20,8 +20,8 @@ class Remembered(Generic[T]):
         self._known: dict[bytes, tuple[T, float]] = {}
 
     def get(self, question: object) -> T | None:
-        found = self._known.get(_digest(question))
-        return found[0] if found is not None and self._clock.monotonic() < found[1] else None
+        entry = self._known.get(_digest(question))
+        return entry[0] if entry is not None and self._clock.monotonic() < entry[1] else None
 
     def put(self, question: object, answer: T, seconds: float) -> None:
         if seconds <= 0:

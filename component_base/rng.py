@@ -12,6 +12,8 @@ _LETTERS = "bcdfghjklmnpqrstvwxz2456789"
 
 
 class Rng(Protocol):
+    """A random number generator, which tests can seed."""
+
     def random(self) -> float: ...
 
     def uniform(self, a: float, b: float) -> float: ...
@@ -49,7 +51,7 @@ def suffix(rng: Rng) -> str:
 
 
 def spelled(number: int, length: int) -> str:
-    """A number for use in a name, in upstream's alphabet: without vowels, so that no words appear."""
+    """Encodes a number in upstream's alphabet for generated names, which has no vowels so that no words appear."""
     letters = ""
     for _ in range(length):
         number, index = divmod(number, len(_LETTERS))
@@ -58,10 +60,10 @@ def spelled(number: int, length: int) -> str:
 
 
 def system_rng() -> Rng:
-    """Uses the operating system's entropy; suitable for tokens and identifiers."""
+    """Returns a generator backed by the operating system's entropy, suitable for tokens and identifiers."""
     return random.SystemRandom()
 
 
 def seeded(seed: int) -> Rng:
-    """The same numbers for the same seed, on every machine."""
+    """Returns a deterministic generator: the same seed gives the same numbers on every machine."""
     return random.Random(seed)

@@ -1,4 +1,4 @@
-"""Rounds as Go does, for answers that must equal upstream's. Python's `round` turns 2.5 into 2."""
+"""Rounds as Go does, for results that must equal upstream's. Python's `round` turns 2.5 into 2."""
 
 import math
 

@@ -1,14 +1,14 @@
 """gRPC without a framework's classes: services are plain objects, described by protobuf descriptors.
 
 A handler has a method for each rpc, named in snake_case. Unary: `async def range(self, request, context)` returns the
-response. Streaming responses: an async generator. A streaming request arrives as an async iterator. Handlers refuse by
-raising `RpcError`. `http2.host` serves such objects; in tests grpcio's server does so as well.
+response. Streaming responses: an async generator. A streaming request arrives as an async iterator. Handlers reject a
+call by raising `RpcError`. `http2.host` serves such objects; in tests grpcio's server does so as well.
 
 A task for each call costs more than most short calls themselves. A handler may therefore have `begin_range(message,
 call) -> bool` in addition to a unary `range`: a plain function that gets the undecoded request. It returns True if it
-handles the call, and answers through the `DirectCall` in a later turn of the event loop. It returns False to leave the
+handles the call, and responds through the `DirectCall` in a later event-loop iteration. It returns False to leave the
 call to `range`, or raises RpcError. For a method `exchange` that takes a stream, there may be `open_exchange(call)`. It
-returns a function that gets each undecoded request, answers through the `DirectStream`, and may raise RpcError. Other
+returns a function that gets each undecoded request, responds through the `DirectStream`, and may raise RpcError. Other
 hosts, such as grpcio's, never call these functions, so the normal methods must exist, too.
 """
 
@@ -55,7 +55,7 @@ class Code(IntEnum):
 
     @property
     def spelled(self) -> str:
-        """As gRPC's libraries write it: DeadlineExceeded, but Canceled and OK."""
+        """Returns the name as gRPC libraries print it: DeadlineExceeded, Canceled, OK."""
         special = {Code.OK: "OK", Code.CANCELLED: "Canceled"}
         return special.get(self) or self.name.title().replace("_", "")
 
@@ -75,7 +75,7 @@ class RpcError(Exception):
 
 
 async def ignore_missing(call: Awaitable[T]) -> T | None:
-    """The call's answer, or None if the object no longer exists."""
+    """Awaits a gRPC call and returns its response, or None on NOT_FOUND."""
     try:
         return await call
     except RpcError as error:
@@ -98,7 +98,7 @@ class CallContext(Protocol):
 
 
 class DirectCall(CallContext, Protocol):
-    """A unary call without a task. Answer it once, in one of these two ways; after a cancellation both do nothing."""
+    """A unary call served without an asyncio task. Complete it once; after cancellation both methods do nothing."""
 
     def answer(self, response: bytes) -> None: ...
 
@@ -109,7 +109,7 @@ class DirectStream(CallContext, Protocol):
     """A streaming call without a task. It ends after its last request, or with an RpcError."""
 
     def send(self, response: bytes) -> None:
-        """Does nothing after the call has ended. There is no flow control, so use it only for few and small answers."""
+        """Sends a response, unless the call has ended. There is no flow control, so send only a few small ones."""
 
     def refuse(self, error: Exception) -> None:
         """Ends the call as if the handler had raised this."""
@@ -117,21 +117,26 @@ class DirectStream(CallContext, Protocol):
 
 @runtime_checkable
 class Pushing(Protocol):
-    """A host's context that takes responses of a stream past the handler's task, which saves two turns of the loop."""
+    """A call context that sends stream responses without the handler's task, saving two event-loop iterations."""
 
     def push(self, response: bytes) -> bool:
-        """False if there is no room now; then the handler has to yield it. No byte leaves during this call."""
+        """Queues a response without writing to the socket. Returns False if there is no room; yield it instead."""
 
 
 @dataclass(frozen=True, slots=True)
 class RpcService:
+    """A gRPC service descriptor and the object that implements it."""
+
     descriptor: ServiceDescriptor
     handler: object
 
 
 @dataclass(frozen=True, slots=True)
 class ServerTls:
-    """With `client_ca_file`, clients may present certificates; with `require_client_certificate` they must."""
+    """TLS settings of a gRPC server.
+
+    With `client_ca_file`, clients may present certificates; with `require_client_certificate` they must.
+    """
 
     certificate_file: Path
     key_file: Path
@@ -142,6 +147,8 @@ class ServerTls:
 
 @dataclass(frozen=True, slots=True)
 class ClientTls:
+    """TLS settings of a gRPC client: CA bundle, optional client certificate, and server name."""
+
     ca_file: Path
     certificate_file: Path | None = None
     key_file: Path | None = None
@@ -161,7 +168,7 @@ def method_path(method: MethodDescriptor) -> str:
 
 @cache
 def handler_name(rpc: str) -> str:
-    """LeaseKeepAlive -> lease_keep_alive, HashKV -> hash_kv."""
+    """Converts an RPC name to snake_case: LeaseKeepAlive -> lease_keep_alive, HashKV -> hash_kv."""
     return re.sub(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])", "_", rpc).lower()
 
 

@@ -1,7 +1,7 @@
-"""TLS to servers whose authorities are configured: webhooks, APIServices, issuers of tokens, kubeconfigs.
+"""TLS client contexts for servers with a configured CA bundle: webhooks, APIServices, token issuers, kubeconfigs.
 
-OpenSSL takes a certificate with the name of its issuer for its own issuer, and refuses it. Operators make such pairs,
-so the chain is judged here, by the rules of Go's crypto/x509.
+OpenSSL treats a certificate with the same subject as its issuer as self-signed, and rejects it. Operators create such
+pairs, so the chain is verified here, by the rules of Go's crypto/x509.
 """
 
 import ipaddress
@@ -34,7 +34,10 @@ _FOR_SERVERS = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.ANY_EXTENDE
 
 
 def context(authorities: bytes | str | None) -> ssl.SSLContext:
-    """`authorities` are PEM; without them the host's count. Raises ValueError if there is no certificate in them."""
+    """Returns a client context that trusts a PEM CA bundle, or else the system's CAs.
+
+    Raises ValueError if the bundle contains no certificate.
+    """
     if not authorities:
         return ssl.create_default_context()
     pem = authorities.encode() if isinstance(authorities, str) else authorities
@@ -42,7 +45,7 @@ def context(authorities: bytes | str | None) -> ssl.SSLContext:
 
 
 def unverified() -> ssl.SSLContext:
-    """Takes every certificate."""
+    """Returns a client context that skips certificate verification."""
     made = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     made.check_hostname = False
     made.verify_mode = ssl.CERT_NONE
@@ -62,7 +65,7 @@ class _Socket(ssl.SSLSocket):
 
 
 class JudgingContext(ssl.SSLContext):
-    """Every connection judges its server before it sends the first byte of a request."""
+    """An SSL context that verifies the server by Go's rules before any request data is sent."""
 
     sslobject_class, sslsocket_class = _Object, _Socket
 
@@ -83,17 +86,22 @@ def _judge(connection: ssl.SSLObject | ssl.SSLSocket) -> None:
     assert isinstance(trusted, JudgingContext)
     now = SystemClock().now()
     try:
-        code, why = refusal(issuers.sent(connection), trusted.authorities, connection.server_hostname or "", now)
+        code, reason = refusal(issuers.sent(connection), trusted.authorities, connection.server_hostname or "", now)
     except ValueError as error:
-        code, why = UNKNOWN, f"unreadable certificate: {error}"
+        code, reason = UNKNOWN, f"unreadable certificate: {error}"
     if code:
-        told = ssl.SSLCertVerificationError(1, f"[SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {why}")
-        told.verify_code, told.verify_message = code, why
-        raise told
+        failure = ssl.SSLCertVerificationError(
+            1, f"[SSL: CERTIFICATE_VERIFY_FAILED] certificate verify failed: {reason}"
+        )
+        failure.verify_code, failure.verify_message = code, reason
+        raise failure
 
 
 def refusal(sent: tuple[bytes, ...], authorities: list[x509.Certificate], name: str, now: float) -> tuple[int, str]:
-    """Why the server with these certificates is not `name`; (0, "") if it is. Raises ValueError for unreadable ones."""
+    """Verifies a server's certificates for the hostname `name`.
+
+    Returns (OpenSSL error code, reason), or (0, "") if they are valid. Raises ValueError if one is malformed.
+    """
     if not sent:
         return UNKNOWN, "the server has sent no certificate"
     if not _is_for(x509.load_der_x509_certificate(sent[0]), name):
@@ -101,10 +109,10 @@ def refusal(sent: tuple[bytes, ...], authorities: list[x509.Certificate], name: 
     chain = issuers.find(sent[0], sent[1 : 1 + issuers.MAX_BETWEEN], authorities, now)
     if chain is None:
         return UNKNOWN, "unable to get local issuer certificate"
-    for one in chain:
-        if not one.not_valid_before_utc.timestamp() <= now <= one.not_valid_after_utc.timestamp():
+    for certificate in chain:
+        if not certificate.not_valid_before_utc.timestamp() <= now <= certificate.not_valid_after_utc.timestamp():
             return EXPIRED, "certificate has expired or is not yet valid"
-        for extension in one.extensions:
+        for extension in certificate.extensions:
             if extension.critical and extension.oid not in _KNOWN:
                 return UNKNOWN, f"unhandled critical extension {extension.oid.dotted_string}"
             if isinstance(extension.value, x509.ExtendedKeyUsage) and not _FOR_SERVERS.intersection(extension.value):

@@ -1,8 +1,8 @@
-"""Safe access to folders that others may change at the same time, such as volumes, into which containers write.
+"""Symlink-safe access to directories that others may change concurrently, such as container volumes.
 
-Each system call resolves a path anew, and between two calls a container can replace a folder by a link to a file of the
-host. Everything here is therefore opened by descriptor, one name at a time, starting from a folder of ours, and never
-through a link. Nothing here is recursive, since a container may nest folders to any depth.
+Each system call resolves a path anew, and between two calls a container can replace a directory with a symlink to a
+host file. So everything is opened by descriptor, one component at a time, from a trusted directory, and never through a
+symlink. Nothing is recursive, since a container may nest directories to any depth.
 """
 
 import contextlib
@@ -17,13 +17,13 @@ _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
 
 
 class MovedAway(OSError):
-    """A folder was moved out of its parent while we worked in it. Starting again may help."""
+    """A directory was moved out of its parent during a walk. Retrying may help."""
 
 
 def enter(parent: int, name: str, make: int | None = None) -> int:
-    """Opens the entry `name` of the folder `parent` (O_PATH).
+    """Opens the entry `name` of the directory `parent` (O_PATH).
 
-    With `make`, a missing entry becomes a folder with this mode. Raises OSError with ELOOP for a link.
+    With `make`, a missing entry is created as a directory with this mode. Raises OSError with ELOOP for a symlink.
     """
     flags = os.O_PATH | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
@@ -43,9 +43,9 @@ def enter(parent: int, name: str, make: int | None = None) -> int:
 
 
 def walk_down(root: str | os.PathLike[str], names: Sequence[str], make: int | None = None) -> int:
-    """Opens the last of these names (O_PATH), each within the folder before it; `root` if there are none.
+    """Opens the path components `names` below `root` one by one, and returns the last descriptor (O_PATH).
 
-    The path of `root` may contain links. `make` and errors are as in `enter`.
+    Only `root` may contain symlinks. `make` and errors are as in `enter`.
     """
     here = os.open(root, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     for name in names:
@@ -58,52 +58,52 @@ def walk_down(root: str | os.PathLike[str], names: Sequence[str], make: int | No
 
 
 def open_own(path: str | os.PathLike[str], own: int, flags: int, mode: int = 0o666, make: int | None = None) -> int:
-    """Opens a file. We have created the last `own` parts of its path, so none of them may be a link.
+    """Opens a file, raising OSError with ELOOP if any of the last `own` path components is a symlink.
 
-    `make` creates missing folders, our `own` ones with this mode. Raises OSError with ELOOP for a link.
+    `make` creates missing directories, those among the last `own` components with this mode.
     """
     parts = os.fspath(path).split("/")
     own = min(own, len(parts) - 1)
     above = "/".join(parts[:-own]) or "/"
     if make is not None:
         os.makedirs(above, exist_ok=True)
-    folder = walk_down(above, parts[-own:-1], make)
+    directory = walk_down(above, parts[-own:-1], make)
     try:
-        return os.open(parts[-1], flags | os.O_NOFOLLOW | os.O_CLOEXEC, mode, dir_fd=folder)
+        return os.open(parts[-1], flags | os.O_NOFOLLOW | os.O_CLOEXEC, mode, dir_fd=directory)
     finally:
-        os.close(folder)
+        os.close(directory)
 
 
 def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int, str]]:
-    """Yields everything below the folder `root` as (descriptor of the parent, name), a folder after its contents.
+    """Yields everything below `root` as (parent descriptor, name), each directory after its contents.
 
-    The descriptor is valid until the next step. Links are yielded but not followed. Unless `through_mounts`, mounted
-    directories are skipped without a call to their filesystem, bind mounts of the same one too. Raises MovedAway.
+    The descriptor is valid until the next step. Symlinks are yielded but not followed. Unless `through_mounts`, mount
+    points, including bind mounts, are skipped without a call to their filesystem. Raises `MovedAway`.
     """
     mount = None if through_mounts else _mount_id(root)
     here = os.open(".", _FOLDER, dir_fd=root)
     #: For each folder on the way down: its identity, the name at which we go on, and the subfolders still to visit.
     above: list[tuple[tuple[int, int], str, list[str]]] = []
     try:
-        others, folders = _content(here)
+        others, directories = _content(here)
         while True:
             for name in others:
                 yield here, name
             others = []
-            if folders:
-                name = folders.pop()
+            if directories:
+                name = directories.pop()
                 try:
                     below = _open_directory(here, name, mount)
                 except (FileNotFoundError, NotADirectoryError):  # it was a directory only a moment ago
                     below, others = None, [name]
                 if below is None:
                     continue
-                above.append((_identity(here), name, folders))
+                above.append((_identity(here), name, directories))
                 os.close(here)
                 here = below
-                others, folders = _content(here)
+                others, directories = _content(here)
             elif above:
-                identity, name, folders = above.pop()
+                identity, name, directories = above.pop()
                 parent = os.open("..", _FOLDER, dir_fd=here)
                 os.close(here)
                 here = parent
@@ -118,11 +118,11 @@ def deepest_first(root: int, through_mounts: bool = False) -> Iterator[tuple[int
 
 def _content(folder: int) -> tuple[list[str], list[str]]:
     others: list[str] = []
-    folders: list[str] = []
+    directories: list[str] = []
     with os.scandir(folder) as entries:
         for entry in entries:
-            (folders if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
-    return others, folders
+            (directories if entry.is_dir(follow_symlinks=False) else others).append(entry.name)
+    return others, directories
 
 
 def _open_directory(parent: int | None, name: str | os.PathLike[str], mount: int | None) -> int | None:
@@ -162,9 +162,9 @@ def _identity(descriptor: int) -> tuple[int, int]:
 
 
 def disk_usage(path: str | os.PathLike[str]) -> tuple[int, int]:
-    """Bytes and inodes that a folder and its contents use on their disk; 0 if it does not exist.
+    """Returns the bytes and inodes used by a directory tree; zeros if it does not exist.
 
-    If folders are moved meanwhile, the result is too small.
+    If directories are moved meanwhile, the result is too small.
     """
     total = inodes = 0
     linked: set[tuple[int, int]] = set()

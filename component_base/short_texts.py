@@ -14,7 +14,9 @@ LONGEST = 512
 
 
 def cached_if_short(most: int, longest: int = LONGEST) -> Callable[[Callable[P, Result]], Callable[P, Result]]:
-    """Like functools.lru_cache for `most` results. All arguments without a name must be texts."""
+    """Like functools.lru_cache with `most` entries, but bypassed for long input. Positional arguments must
+    be strings.
+    """
 
     def decorate(function: Callable[P, Result]) -> Callable[P, Result]:
         kept = lru_cache(maxsize=most)(function)

@@ -13,7 +13,7 @@ DEFAULT_BUCKETS = (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0
 
 
 class Counter:
-    """Create it once per process: it is published from then on."""
+    """A Prometheus counter. Create it once per process: it registers itself."""
 
     kind = "counter"
 
@@ -23,7 +23,7 @@ class Counter:
         publish(self._families)
 
     def add(self, *values: str, by: float = 1) -> None:
-        """`values` are those of the labels, in order."""
+        """Increments the counter. `values` are the label values, in order."""
         self.counts[values] = self.counts.get(values, 0) + by
 
     def _families(self) -> Iterator[Family]:

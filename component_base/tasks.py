@@ -103,7 +103,10 @@ async def all_of(*work: Awaitable[Any]) -> None:
 
 
 async def for_each(items: Sequence[Item], work: Callable[[Item], Awaitable[object]], at_once: int) -> None:
-    """After a failure no further item is begun. The first error is raised when those under way have ended."""
+    """Runs `work` on each item, at most `at_once` concurrently.
+
+    After a failure no new item is started. The first error is raised when the running ones have finished.
+    """
     waiting, errors = iter(items), list[Exception]()
 
     async def take_turns() -> None:
@@ -124,9 +127,7 @@ async def run_until(stop: asyncio.Event, *work: Awaitable[None]) -> None:
 
 
 async def keep_up(work: Callable[[], Awaitable[None]], name: str, clock: Clock) -> None:
-    """Runs `work`, which should last for ever, and begins it again if it fails: for the parts of a service that wait in
-    one TaskGroup, where otherwise the error of one part would end all.
-    """
+    """Runs a long-lived task and restarts it with backoff if it fails, so that it cannot take down its TaskGroup."""
     delay = FIRST_DELAY
     while True:
         began = clock.monotonic()
@@ -147,8 +148,9 @@ async def wait_at_most(seconds: float | None, event: asyncio.Event, clock: Clock
 
 
 async def clock_changed(clock: Clock) -> None:
-    """Returns within 15 s after the wall clock was set or the host has slept, by ten seconds at least. The other clock,
-    by which all tasks wait, stood still meanwhile: who waits for a time of day has to look again.
+    """Waits until the wall clock jumps by ten seconds or more, because it was set or the host was suspended.
+
+    Returns within 15 s of the jump. Timers use the monotonic clock, so a wait for a time of day must be recomputed.
     """
     ahead = clock.now() - clock.monotonic()
     while abs(change := clock.now() - clock.monotonic() - ahead) < 10.0:

@@ -4,9 +4,9 @@ from collections import OrderedDict
 
 
 class TokenBuckets:
-    """Each key may do `burst` things at once, and `rate` a second from then on.
+    """A per-key rate limiter: `rate` tokens per second, up to `burst`.
 
-    Of more than `most` keys, the one that has been quiet for longest is forgotten, and begins anew.
+    Beyond `most` keys, the least recently used bucket is dropped, and starts full again.
     """
 
     def __init__(self, rate: float, burst: int, most: int) -> None:
@@ -19,7 +19,7 @@ class TokenBuckets:
         return min(self._burst, tokens + max(0.0, now - at) * self._rate)
 
     def take(self, key: object, now: float) -> bool:
-        """Whether there was a token."""
+        """Takes a token for the key; returns False if none is available."""
         tokens = self._tokens(key, now)
         self.known[key] = (tokens - 1 if tokens >= 1 else tokens, now)
         self.known.move_to_end(key)

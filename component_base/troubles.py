@@ -1,7 +1,7 @@
-"""One object's trouble stays its own: what a loop that serves everybody does about an error that nobody expected.
+"""Keeps an unexpected error about one object from stopping a loop over many.
 
-The loop goes on with the other objects. The first error about an object is logged with its name and traceback; until
-the object is fine again, further ones are only counted.
+The first error about an object is logged with its name and traceback; until the object succeeds again, later errors are
+only counted.
 """
 
 import logging
@@ -20,13 +20,16 @@ TROUBLES = Counter(
     "Errors that nobody expected about single objects, by the work they met.",
     ("work",),
 )
-#: The trouble of so many objects is remembered. Beyond that, their errors may be logged again.
+#: So many failing objects are tracked. Beyond that, their errors may be logged again.
 MAX_REMEMBERED = 1000
 RETRY_SECONDS = 60.0
 
 
 class Troubles:
-    """`work` says in the log and in the metric what failed; `tell` gets the name of each object at its first error."""
+    """Catches, counts and logs unexpected errors per object.
+
+    `work` names the operation in the log and the metric; `tell` is called with an object's name at its first error.
+    """
 
     def __init__(self, work: str, tell: Callable[[str], None] = lambda name: None) -> None:
         self._work = work
@@ -35,7 +38,7 @@ class Troubles:
 
     @contextmanager
     def of(self, name: str) -> Iterator[None]:
-        """Around the work for one object: errors end only this block."""
+        """Returns a context manager that records and suppresses exceptions from processing one object."""
         try:
             yield
         except Exception:  # noqa: BLE001 - one odd object must not stop the work for all others
@@ -44,7 +47,7 @@ class Troubles:
             self.over(name)
 
     def each(self, items: Mapping[str, Item], work: Callable[[Item], Result]) -> dict[str, Result]:
-        """What `work` returns for each of the items; those for which it fails are missing."""
+        """Applies `work` to each item and returns the results by name, omitting items that failed."""
         done = {}
         for name, item in items.items():
             with self.of(name):
@@ -53,11 +56,11 @@ class Troubles:
 
     @property
     def look_again(self) -> float | None:
-        """After how many seconds to try again, for a loop that has no delay of its own; None if all is well."""
+        """Returns the retry delay in seconds, for a loop without its own, or None if no object is failing."""
         return RETRY_SECONDS if self._open else None
 
     def note(self, name: str) -> None:
-        """Call it where the error is handled."""
+        """Records the current exception for an object. Call it in an `except` block."""
         TROUBLES.add(self._work)
         if name in self._open:
             return
@@ -68,5 +71,5 @@ class Troubles:
         self._tell(name)
 
     def over(self, name: str) -> None:
-        """The object is fine, or gone: its next error is logged."""
+        """Marks an object as recovered or deleted, so that its next error is logged."""
         self._open.discard(name)

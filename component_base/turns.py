@@ -1,6 +1,6 @@
-"""Splits long work into slices, of which only one runs in each turn of the event loop, for all such work together.
+"""Splits long computations into slices, of which only one in total runs per event-loop iteration.
 
-With `asyncio.sleep(0)` alone, a new request would wait for a slice of every one of them.
+With `asyncio.sleep(0)` alone, a new request would wait for a slice of every such computation.
 """
 
 import asyncio
@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 
 
 class Turns:
-    """Grants turns in the order of arrival."""
+    """Resumes one waiting task per event-loop iteration, in FIFO order."""
 
     def __init__(self) -> None:
         #: The first one may have had its turn already: it is removed later, so that nobody else starts to grant turns.
@@ -36,7 +36,7 @@ _turns: WeakKeyDictionary[asyncio.AbstractEventLoop, Turns] = WeakKeyDictionary(
 
 
 async def next_turn() -> None:
-    """Call this between slices, which should take at most a millisecond."""
+    """Yields to the event loop until the caller's next slice, which should take at most a millisecond."""
     loop = asyncio.get_running_loop()
     found = _turns.get(loop)
     if found is None:

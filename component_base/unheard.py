@@ -18,10 +18,9 @@ _OPTION: Final[int | None] = getattr(socket, "TCP_INFO", None)
 
 
 def is_unheard(connection: Any) -> bool:
-    """True if something was sent over this socket, and nothing at all was acknowledged for UNHEARD_SECONDS.
+    """Returns whether data was sent on this socket and no TCP ACK has arrived for `UNHEARD_SECONDS`.
 
-    After a pause the last acknowledgement is old in any case. So ask only when UNHEARD_SECONDS have passed since the
-    first new packet.
+    After an idle period the last ACK is always old, so call it only that long after the first new packet.
     """
     if _OPTION is None or connection is None:  # uvloop has no socket for a TLS connection that was aborted
         return False

@@ -6,7 +6,7 @@ from component_base.free_memory import empty_at_rest
 
 
 def varint(value: int) -> bytes:
-    """An unsigned varint; negative numbers are encoded as protobuf's int64."""
+    """Encodes a protobuf varint; negative numbers are encoded as int64."""
     if 0 <= value < 128:
         return value.to_bytes(1, "little")
     if 1 << 14 <= value < 1 << 28:  # most other numbers are revisions, which are new each time
@@ -22,7 +22,7 @@ def varint(value: int) -> bytes:
 
 
 def read_varint(buffer: bytes, position: int) -> tuple[int, int]:
-    """A varint and the position after it."""
+    """Decodes a varint; returns its value and the position after it."""
     byte = buffer[position]
     value = byte & 127
     shift = 7

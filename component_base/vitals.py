@@ -22,10 +22,10 @@ log = logging.getLogger(__name__)
 LONG_SECONDS = 0.2
 #: CPU time between two looks at what the event loop does: a step may have begun so much earlier.
 LOOK_CPU_SECONDS = 0.05
-#: The pause between two looks while the process works. At rest it doubles: waking up is what idling costs.
+#: The sampling interval under load. It doubles while idle, since wake-ups are the cost of idling.
 LOOK_SECONDS = 0.25
 REST_SECONDS = 4.0
-#: A process that computes for less than this share of the time is at rest.
+#: A process that uses less than this share of a core is idle.
 REST_SHARE = 0.02
 BUCKETS = (0.001, 0.0025, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0)
 
@@ -45,7 +45,7 @@ LAG = Durations("skiff_event_loop_lag_seconds", "How late a timer of the event l
 def watch_steps(clock: Clock) -> Callable[[], None]:
     """Counts long steps of the running event loop from now on; call the returned function before the loop is closed.
 
-    A timer of CPU time (setitimer(2)) never wakes a process at rest. Call it in the main thread.
+    A timer of CPU time (setitimer(2)) never wakes an idle process. Call it in the main thread.
     """
     loop = asyncio.get_running_loop()
     noticed: float | None = None
@@ -116,7 +116,7 @@ def watch_collector(clock: Clock) -> Callable[[], None]:
 
 
 async def watch_loop(clock: Clock, worked: Callable[[], float] = time.process_time) -> None:
-    """Runs for ever. `worked` returns the seconds of CPU time that the process has used."""
+    """Samples event-loop lag forever. `worked` returns the CPU seconds that the process has used."""
     pause = LOOK_SECONDS
     while True:
         before, due = worked(), clock.monotonic() + pause

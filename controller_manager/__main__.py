@@ -18,11 +18,11 @@ USER_AGENT = "kube-controller-manager"
 
 
 def kubelet_connections(values: Values, client: RestClient, clock: Clock) -> KubeletConnections:
-    """Shows kubelets the same client certificate or token that this process shows to the apiserver."""
+    """Returns a kubelet client that authenticates with this process's credentials for the apiserver."""
     flags = ("kubelet-certificate-authority", "cluster-signing-kubelet-serving-cert-file", "cluster-signing-cert-file")
     flag = next((flag for flag in flags if values[flag]), "")
-    authority = content_of(values, flag) if flag else client.config.ca
-    return KubeletConnections(replace(client.config, ca=authority, tls_server_name=None), clock)
+    ca_bundle = content_of(values, flag) if flag else client.config.ca
+    return KubeletConnections(replace(client.config, ca=ca_bundle, tls_server_name=None), clock)
 
 
 async def serve(values: Values, stop: asyncio.Event) -> int:
@@ -32,7 +32,7 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
     metrics = ResourceMetricsApi(client, Kubelets(connections, clock).uses)
     accounts = Accounts(client, USER_AGENT, clock) if values["use-service-account-credentials"] else None
     make = partial(Manager, values, client, clock, accounts.client if accounts else None)
-    make()  # flags that it refuses end the process before it waits for its Lease
+    make()  # exits on invalid flags before leader election
     try:
         return await run_component(PROGRAM, values, client, clock, stop, lambda: control(make, clock), metrics)
     finally:

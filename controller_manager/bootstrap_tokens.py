@@ -1,7 +1,7 @@
-"""Bootstrap tokens: removes expired ones, and signs kube-public/cluster-info with the others.
+"""Deletes expired bootstrap tokens, and signs kube-public/cluster-info with the valid tokens.
 
-With the signature (a detached JWS for each token, in kubeadm's format), a host that knows a token can verify the
-cluster's authority without its hash. Both controllers are off by default, as in upstream.
+The signatures (a detached JWS per token, in kubeadm's format) let a host that knows a token verify the cluster CA
+without its hash. Both controllers are off by default, as in upstream.
 """
 
 from collections.abc import Callable
@@ -23,6 +23,8 @@ def is_token(secret: Secret) -> bool:
 
 
 class TokenCleaner(Controller):
+    """Deletes the Secrets of expired bootstrap tokens."""
+
     name = "tokencleaner"
 
     def __init__(self, informers: Informers) -> None:
@@ -43,6 +45,8 @@ class TokenCleaner(Controller):
 
 
 class BootstrapSigner(Syncer):
+    """Maintains a signature in the cluster-info ConfigMap for each bootstrap token with the signing usage."""
+
     name = "bootstrapsigner"
 
     def __init__(self, informers: Informers, client: RestClient) -> None:

@@ -67,7 +67,7 @@ MANY = 32
 
 @dataclass(frozen=True, slots=True)
 class Parts:
-    """The objects that controllers are created with."""
+    """The flags, API client, informers, clock and event recorder passed to a controller's constructor."""
 
     values: Values
     client: RestClient
@@ -82,6 +82,8 @@ Build = Callable[[Parts], Controller | Syncer | None]
 
 @dataclass(frozen=True, slots=True)
 class Launch:
+    """A controller's constructor, worker count, ServiceAccount and event source."""
+
     build: Build
     #: A number, or the name of the flag that holds it.
     workers: int | str = 5
@@ -92,12 +94,12 @@ class Launch:
 
 
 def _plain(kind: Callable[[Informers], Controller | Syncer]) -> Build:
-    """For those that only need the informers."""
+    """Returns a builder for a controller that needs only informers."""
     return lambda parts: kind(parts.informers)
 
 
 def _asking(kind: Callable[[Informers, RestClient], Controller | Syncer]) -> Build:
-    """For those that also ask the apiserver."""
+    """Returns a builder for a controller that also needs an API client."""
     return lambda parts: kind(parts.informers, parts.client)
 
 
@@ -139,31 +141,31 @@ def _tokens(parts: Parts) -> Controller | None:
         key = load_private_key(path)
     except (OSError, ValueError) as error:
         fail(PROGRAM, f"--service-account-private-key-file: {error}")
-    authority = content_of(parts.values, "root-ca-file") if parts.values["root-ca-file"] else b""
+    ca_bundle = content_of(parts.values, "root-ca-file") if parts.values["root-ca-file"] else b""
     with_token = "kube-system/default" if parts.values["classic-tokens"] else ""
-    return TokensController(parts.informers, parts.client, key, authority, system_rng(), with_token)
+    return TokensController(parts.informers, parts.client, key, ca_bundle, system_rng(), with_token)
 
 
 def _signing(parts: Parts) -> Syncer | None:
-    """One authority for all signers, or one for each; a signer without an authority signs nothing."""
+    """Builds the CSR signer, with one CA for all signer names or one each. A signer without a CA signs nothing."""
     values = parts.values
     general = _authority(values, "cluster-signing")
     own = {signer: _authority(values, f"cluster-signing-{short}") for short, signer in SIGNERS.items()}
-    authorities = {signer: authority for signer, authority in own.items() if authority is not None}
-    if general is not None and authorities:
+    signer_cas = {signer: ca for signer, ca in own.items() if ca is not None}
+    if general is not None and signer_cas:
         fail(PROGRAM, "--cluster-signing-cert-file: give it alone, or --cluster-signing-SIGNER-cert-file for each")
     if general is not None:
-        authorities = dict.fromkeys(own, general)
-    if not authorities:
+        signer_cas = dict.fromkeys(own, general)
+    if not signer_cas:
         return None
-    return SigningController(parts.informers, parts.client, authorities, values["cluster-signing-duration"])
+    return SigningController(parts.informers, parts.client, signer_cas, values["cluster-signing-duration"])
 
 
 def _autoscaler(parts: Parts) -> Syncer:
     values, start = parts.values, "horizontal-pod-autoscaler"
-    patience = Patience(values[f"{start}-cpu-initialization-period"], values[f"{start}-initial-readiness-delay"])
+    startup_delays = Patience(values[f"{start}-cpu-initialization-period"], values[f"{start}-initial-readiness-delay"])
     stabilization, tolerance = values[f"{start}-downscale-stabilization"], values[f"{start}-tolerance"]
-    settings = AutoscalerSettings(values[f"{start}-sync-period"], stabilization, tolerance, patience)
+    settings = AutoscalerSettings(values[f"{start}-sync-period"], stabilization, tolerance, startup_delays)
     return HorizontalPodAutoscalerController(parts.informers, parts.client, parts.recorder, settings)
 
 
@@ -195,7 +197,7 @@ def _authority(values: Values, prefix: str) -> CertificateAuthority | None:
 
 
 def content_of(values: Values, flag: str) -> bytes:
-    """The bytes of the file that the flag names; without it, the program ends."""
+    """Returns the contents of the file that a flag names. Exits if it cannot be read."""
     try:
         return Path(values[flag]).read_bytes()
     except OSError as error:
@@ -314,7 +316,7 @@ ENTRIES: dict[str, Launch] = {
 
 
 def chosen(wanted: tuple[str, ...]) -> list[str]:
-    """The controllers for --controllers; * excludes those off by default. An unknown name ends the program."""
+    """Returns the controllers that --controllers enables; * omits those off by default. Exits on an unknown name."""
     named = {name.removeprefix("-") for name in wanted} - {"*"}
     if unknown := named - ENTRIES.keys():
         fail(PROGRAM, f"--controllers: {min(unknown)!r} is no controller; there are {', '.join(sorted(ENTRIES))}")
@@ -323,7 +325,7 @@ def chosen(wanted: tuple[str, ...]) -> list[str]:
 
 
 class Manager:
-    """Creates the chosen controllers; `run` runs them for ever."""
+    """Creates the enabled controllers and runs them with shared informers."""
 
     def __init__(
         self, values: Values, client: RestClient, clock: Clock, of_account: Callable[[str], RestClient] | None = None
@@ -349,7 +351,7 @@ class Manager:
             self.runners.append(ControllerRunner(controller, executor, clock, workers))
 
     async def run(self) -> None:
-        telling = [spawn(recorder.run(), "events") for recorder in self._recorders]
+        recorder_tasks = [spawn(recorder.run(), "events") for recorder in self._recorders]
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._informers.run())
@@ -360,11 +362,11 @@ class Manager:
                     group.create_task(runner.run())
         finally:
             # After a host's sleep its network may return later than the time: events wait longer than controllers run.
-            for task in telling:
+            for task in recorder_tasks:
                 asyncio.get_running_loop().call_later(TELLING_SECONDS, task.cancel)
 
 
 async def control(make: Callable[[], Manager], clock: Clock) -> None:
-    """Runs for ever. Controllers wait for times of day, and remember some: when the clock was set, all begin anew."""
+    """Runs the controllers forever, and restarts them when the system clock jumps, since they keep wall-clock times."""
     while True:
         await first_of(make().run(), clock_changed(clock))

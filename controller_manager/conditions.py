@@ -1,4 +1,4 @@
-"""Conditions of a status, as JSON: set by type; the transition time changes only with the condition's status."""
+"""Sets status conditions by type and converts them to JSON. lastTransitionTime changes only with the status."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -17,7 +17,7 @@ def to_json(conditions: Sequence[Condition]) -> list[dict[str, Any]]:
 
 
 def status_change(found: Any, collection: str, new: Any) -> list[Action]:
-    """Writes a whole status that has conditions, without its empty fields; nothing if the object has it already."""
+    """Returns a patch that sets the object's status to `new`, omitting empty fields; no patch if it is up to date."""
     if new == found.status:
         return []
     body = {key: value for key, value in msgspec.to_builtins(new).items() if value is not None}

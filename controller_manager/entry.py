@@ -1,9 +1,8 @@
-"""What a cluster must grant the controllers: rights that upstream's roles lack.
+"""The RBAC permissions that the controllers need in addition to upstream's roles.
 
-`catalog.py` has all controllers. One that upstream has, too, gets its rights from upstream's role for its account.
-
+`catalog.py` lists all controllers. A controller that also exists upstream uses upstream's role for its ServiceAccount.
 Upstream's controllers mostly replace whole objects, while ours send patches. So an account that may `update` a resource
-by upstream's role may also `patch` it here, which allows no other writes.
+may also `patch` it here, which allows no other writes.
 """
 
 from collections.abc import Iterable, Iterator
@@ -51,8 +50,9 @@ RIGHTS: dict[str, tuple[tuple[str, str, str], ...]] = {
 
 
 def additions(present: Iterable[Obj], labels: dict[str, str]) -> Iterator[tuple[str, Obj]]:
-    """The ClusterRoles and ClusterRoleBindings that give each account what it needs besides upstream's role, each with
-    its collection. `present` are the apiserver's ClusterRoles.
+    """Yields (collection path, object) for the extra ClusterRoles and ClusterRoleBindings of the controllers.
+
+    `present` are the apiserver's ClusterRoles.
     """
     rules = {name: list(_patches(one)) for one in present if (name := one["metadata"]["name"]).startswith(_PREFIX)}
     for account in sorted({name.removeprefix(_PREFIX) for name in rules} | RIGHTS.keys()):

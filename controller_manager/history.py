@@ -29,7 +29,7 @@ class ControllerRevision(Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """The owner's other revisions, oldest first, and the name and hash of the one that equals its present template."""
+    """The name and hash of an owner's current ControllerRevision, and its other revisions, oldest first."""
 
     name: str
     hash: str
@@ -42,7 +42,10 @@ class History:
 
 
 def template_patch(template: msgspec.Raw) -> dict[str, Any]:
-    """Sorted like Go's maps: clients find the current revision by comparing bytes."""
+    """Returns the ControllerRevision data for a pod template.
+
+    Keys are sorted like Go's maps, since clients find the current revision by comparing bytes.
+    """
     patch = {"spec": {"template": {**msgspec.json.decode(template), "$patch": "replace"}}}
     return json.loads(json.dumps(patch, sort_keys=True))
 
@@ -60,7 +63,7 @@ def record(
     collisions: int | None,
     hash_label: str,
 ) -> History:
-    """The actions after which the newest revision equals the template."""
+    """Returns the revision history, with the writes that make the newest ControllerRevision match the template."""
     data, collisions = template_patch(template), collisions or 0
     ordered = sorted(owned, key=lambda r: (r.revision, r.metadata.creationTimestamp or "", r.metadata.name))
     same = [r for r in ordered if msgspec.json.decode(r.data) == data]

@@ -1,4 +1,4 @@
-"""The ownerReference with `controller: true`: matching orphans are adopted, and what no longer matches is released."""
+"""Manages controller ownerReferences: adopts matching orphans and releases objects that no longer match."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -21,13 +21,15 @@ T = TypeVar("T", bound=Owned)
 
 @dataclass(frozen=True, slots=True)
 class OwnerKind:
+    """An owning object, such as a ReplicaSet. Builds its ownerReferences, Events and pods."""
+
     api_version: str
     kind: str
     meta: Meta
 
     @property
     def path(self) -> str:
-        """For built-in kinds."""
+        """The owner's REST path. Valid only for built-in kinds."""
         group = "apis" if "/" in self.api_version else "api"
         return self.meta.path(f"/{group}/{self.api_version}/{self.kind.lower()}s")
 
@@ -40,7 +42,7 @@ class OwnerKind:
 
     @property
     def makes(self) -> Announce:
-        """The events about pods that are made for it."""
+        """The SuccessfulCreate and FailedCreate Events for the owner's pods."""
         done, failed = ("SuccessfulCreate", "Created pod: {name}"), ("FailedCreate", "Error creating: {error}")
         return Announce(self.event_reference(), done, failed)
 
@@ -114,16 +116,16 @@ def enqueue_owners(
 
 
 def by_controller(found: Owned) -> list[str]:
-    """The informer index "controller". It has the namespace, too: anybody can name the uid of somebody else's owner."""
+    """Indexes an object by namespace and controller UID; the namespace matters because anybody can name any UID."""
     controller = found.metadata.controller
     return [f"{found.metadata.namespace}/{controller.uid if controller is not None else ''}"]
 
 
 def controlled(informer: Informer[T], owner: Meta) -> list[T]:
-    """What names the owner as its controller. The informer needs the index of `by_controller`."""
+    """Returns the objects that `owner` controls. The informer needs the `by_controller` index."""
     return informer.indexed("controller", f"{owner.namespace}/{owner.uid}")
 
 
 def nearby(informer: Informer[T], owner: Meta) -> list[T]:
-    """The same, and the orphans that it may adopt."""
+    """Returns the objects that `owner` controls, and the orphans in its namespace that it might adopt."""
     return controlled(informer, owner) + informer.indexed("controller", f"{owner.namespace}/")

@@ -1,5 +1,6 @@
-"""Keeps claims, volumes and attribute classes in use until nobody uses them, with a finalizer (upstream's
-pkg/controller/volume, pvcprotection, pvprotection and vacprotection).
+"""Protects PVCs, PVs and VolumeAttributesClasses from deletion while in use, with finalizers.
+
+Upstream: pkg/controller/volume, pvcprotection, pvprotection and vacprotection.
 
 Admission adds the finalizer; these controllers remove it. The condition `Unused` of a claim says since when no pod has
 named it (KEP-5541).
@@ -42,7 +43,7 @@ class ClaimProtectionController(Controller):
         self._pods.add_key_handler(enqueue, claims_of, _stage)
 
     async def prepare(self, key: str) -> None:
-        """Before a claim goes, the apiserver is asked for its users: the watch may be late.
+        """Lists pods from the apiserver before a PVC's finalizer is removed, since the informer may lag.
 
         One list of pods serves all claims of the namespace that were deleted before it.
         """
@@ -53,8 +54,8 @@ class ClaimProtectionController(Controller):
             return
         leaving = self._claims.indexed("leaving", claim.metadata.namespace)
         free = {one.metadata.key: one for one in leaving if not self._is_held(one)}
-        answer = await self._client.get_bytes(f"/api/v1/namespaces/{claim.metadata.namespace}/pods")
-        for pod in msgspec.json.decode(answer, type=Listed[Pod]).items or []:
+        response = await self._client.get_bytes(f"/api/v1/namespaces/{claim.metadata.namespace}/pods")
+        for pod in msgspec.json.decode(response, type=Listed[Pod]).items or []:
             held = [name for name in claims_of(pod) if name in free and _holds(pod, free[name])]
             self._used.update(filter(self._claims.get, held))
         self._served |= {name: one for name, one in free.items() if name != key and self._claims.get(name) is one}
@@ -76,9 +77,9 @@ class ClaimProtectionController(Controller):
         if known or meta.deletionTimestamp is not None or claim.status.phase != "Bound":
             return Plan([guard])
         reason, who = ("NoPodsUsingPVC", "No pods are") if status == "True" else ("PodUsingPVC", "A pod is")
-        told = {"type": "Unused", "status": status, "lastTransitionTime": timestamps.format(now)}
-        told |= {"reason": reason, "message": f"{who} currently referencing this PVC"}
-        body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [told]}}
+        condition = {"type": "Unused", "status": status, "lastTransitionTime": timestamps.format(now)}
+        condition |= {"reason": reason, "message": f"{who} currently referencing this PVC"}
+        body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [condition]}}
         return Plan([guard, [Patch(f"{claim.path}/status", body)]])
 
 
@@ -131,7 +132,7 @@ def _present_class(volume: Volume) -> list[str]:
 
 
 def claims_of(pod: Pod) -> list[str]:
-    """Keys of the claims that a pod refers to, including those created for it."""
+    """Returns the keys of a pod's PVCs, including those of generic ephemeral volumes."""
     names = [v.persistentVolumeClaim.claimName for v in pod.spec.volumes if v.persistentVolumeClaim is not None]
     names += [f"{pod.metadata.name}-{v.name}" for v in pod.spec.volumes if v.ephemeral is not None]
     return [f"{pod.metadata.namespace}/{name}" for name in names]
@@ -155,7 +156,9 @@ def _holds(pod: Pod, claim: Claim) -> bool:
 
 
 def protect(meta: Meta, path: str, finalizer: str, wanted: bool) -> list[Action]:
-    """Adds or removes the finalizer, unless the object has changed since. One that is being deleted can get none."""
+    """Returns a patch that adds or removes a finalizer, guarded by resourceVersion. Adds none to a
+    terminating object.
+    """
     if (finalizer in meta.finalizers) == wanted or (wanted and meta.deletionTimestamp is not None):
         return []
     field = "finalizers" if wanted else "$deleteFromPrimitiveList/finalizers"

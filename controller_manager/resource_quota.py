@@ -1,5 +1,5 @@
-"""Counts the usage of each ResourceQuota again: admission adds to it, and this controller corrects it and subtracts
-what is free again (upstream's pkg/controller/resourcequota).
+"""Recalculates the usage of ResourceQuotas: admission only adds usage, and this controller corrects and releases it
+(upstream's pkg/controller/resourcequota).
 
 - A count follows at once when an object of a limited kind is deleted; when a pod ends, is resized or leaves a scope;
   when a Service's type changes, or a claim's size or class; and when the limits in a quota's status are not those that
@@ -42,7 +42,7 @@ Usages = dict[int, tuple[str, Amounts]]
 
 
 class _Count(msgspec.Struct):
-    """A quota's last count. Only objects that have changed since are judged again."""
+    """A quota's last usage calculation. Only objects that have changed since are evaluated again."""
 
     at: float = 0.0
     spec: Obj | None = None
@@ -61,7 +61,7 @@ class ResourceQuotaController(Syncer):
         self._claims = informers.of(CLAIMS, Claim)
         self._services = informers.of("/api/v1/services", Service)
         self._informers = informers
-        #: Those whose deletions cause a count. They end with their kind.
+        #: The informers whose delete events trigger a recalculation. Each disappears with its kind.
         self._followed = WeakSet[Informer[Any]]()
         #: The uids of pods whose containers have changed. Each later change may tell that they use less now.
         self._changed: set[str] = set()
@@ -125,14 +125,14 @@ class ResourceQuotaController(Syncer):
             kinds += [ResourceInfo(r.group, r.version, r.kind, r.plural, namespaced=True) for r in named]
         used: Amounts = {name: quota.ZERO for name in hard}
         last, usages = last if last.spec == stored.get("spec") else _Count(), Usages()
-        refusals: dict[str, StatusError] = {}
+        list_errors: dict[str, StatusError] = {}
         for info in kinds:
             if (informer := self._informers.collected.get(info.path(), self._informers.at(info.path()))) is not None:
                 self._follow(informer)
             try:
                 items = await self._items(info.path(namespace))
             except StatusError as error:  # as without a conversion webhook; the other kinds are still counted
-                refusals |= {name: error for name in hard if quota.concerns(info.group, info.plural, name)}
+                list_errors |= {name: error for name in hard if quota.concerns(info.group, info.plural, name)}
                 continue
             if (info.group, info.plural) == quota.DEVICE_CLAIMS:
                 await self._count_devices(stored, info, [*map(msgspec.json.decode, items)], used, now)
@@ -147,15 +147,15 @@ class ResourceQuotaController(Syncer):
                 add(used, known[1])
                 if number % SLICE == 0:
                     await asyncio.sleep(0)
-        used = {name: one for name, one in used.items() if name not in refusals}
-        # No rest after a refusal: it would pass for a success, and the delay between attempts would never grow.
-        count = self._counted[key] = _Count(0.0 if refusals else now, stored.get("spec"), usages)
+        used = {name: one for name, one in used.items() if name not in list_errors}
+        # No pause after an error: it would count as a success, and the retry backoff would never grow.
+        count = self._counted[key] = _Count(0.0 if list_errors else now, stored.get("spec"), usages)
         freed = _freed(last, usages, used)
         is_overtaken = not await self._write(path, stored, used, freed if is_second else None)
         if is_overtaken and not await self._give_back(path, stored, used, freed):
             count.freed = freed
-        if refusals:
-            raise next(iter(refusals.values()))
+        if list_errors:
+            raise next(iter(list_errors.values()))
         if not is_second and amounts((stored.get("status") or {}).get("hard")) != amounts(hard):
             await self.sync(key, now, is_second=True)
         if is_overtaken:  # only a count without a charge in between frees the room of objects that none has seen
@@ -174,9 +174,9 @@ class ResourceQuotaController(Syncer):
         """False if the quota has changed since it was read. With `freed`, the usage falls by no more than that."""
         hard, before = (stored.get("spec") or {}).get("hard") or {}, (stored.get("status") or {}).get("used") or {}
         least = {} if freed is None else _less(amounts(before), freed)
-        told = {name: before[name] for name in hard if name in before}  # stays if its kind could not be listed
-        told |= {name: str(max(one, least.get(name, one))) for name, one in used.items()}
-        status = {"hard": {name: canonical(amount) for name, amount in hard.items()}, "used": told}
+        reported = {name: before[name] for name in hard if name in before}  # stays if its kind could not be listed
+        reported |= {name: str(max(one, least.get(name, one))) for name, one in used.items()}
+        status = {"hard": {name: canonical(amount) for name, amount in hard.items()}, "used": reported}
         with tolerate(409):
             if stored.get("status") != status:
                 await self._client.replace(f"{path}/status", {**stored, "status": status})
@@ -215,7 +215,7 @@ def _less(whole: Amounts, part: Amounts) -> Amounts:
 
 
 def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
-    """The kinds to which a name in `hard` applies, each in one version."""
+    """Returns the built-in kinds that a quota's spec.hard limits, each in one version."""
     from kinds.resources import RESOURCES  # 2 MB, which clusters without quotas save
 
     found: dict[str, ResourceInfo] = {}
@@ -226,7 +226,7 @@ def limited_kinds(hard: Iterable[str]) -> list[ResourceInfo]:
 
 
 def uncounted(hard: Iterable[str], kinds: Iterable[ResourceInfo]) -> set[str]:
-    """The names `count/<plural>.<group>` of none of these kinds: they are about custom kinds, or about nothing."""
+    """Returns the `count/<plural>.<group>` limits that match none of `kinds`: custom resources, or unknown names."""
     known = {f"count/{info.group_resource}" for info in kinds}
     return {name for name in hard if name.startswith("count/") and "." in name} - known
 

@@ -43,7 +43,10 @@ class ServiceCIDR(Struct, frozen=True):
 
 
 class ServiceCidrController(Controller):
-    """Run it with one worker: `prepare` begins and ends the watch of IPAddresses."""
+    """Maintains the finalizer and Ready condition of ServiceCIDRs.
+
+    Run it with one worker: `prepare` begins and ends the watch of IPAddresses.
+    """
 
     name = "service-cidr-controller"
 
@@ -109,7 +112,7 @@ class ServiceCidrController(Controller):
 
 
 def settled(meta: Meta, conditions: list[Condition], now: float) -> list[Patch]:
-    """What a ServiceCIDR that stays lacks: the finalizer and the condition Ready."""
+    """Returns the patches that give a ServiceCIDR its finalizer and Ready condition, if missing."""
     found = _condition(meta, conditions, _READY, now)
     if FINALIZER in meta.finalizers:
         return found
@@ -117,9 +120,9 @@ def settled(meta: Meta, conditions: list[Condition], now: float) -> list[Patch]:
 
 
 def _condition(meta: Meta, present: list[Condition], wanted: Condition, now: float) -> list[Patch]:
-    told = {part: getattr(wanted, part) for part in ("type", "status", "reason", "message")}
-    if any(all(getattr(one, part) == text for part, text in told.items()) for one in present):
+    fields = {part: getattr(wanted, part) for part in ("type", "status", "reason", "message")}
+    if any(all(getattr(one, part) == text for part, text in fields.items()) for one in present):
         return []
-    condition = {**told, "lastTransitionTime": timestamps.format(now)}
+    condition = {**fields, "lastTransitionTime": timestamps.format(now)}
     body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [condition]}}
     return [Patch(f"{SERVICE_CIDRS}/{meta.name}/status", body)]

@@ -1,5 +1,5 @@
-"""Writes all objects of a resource again, so that the store has them in the present storage version, encrypted with the
-present key (KEP-4192; upstream's pkg/controller/storageversionmigrator).
+"""Rewrites all objects of a resource in the current storage version and with the current encryption key (KEP-4192;
+upstream's pkg/controller/storageversionmigrator).
 
 A patch without changes is enough: the apiserver stores an object again if its stored form is not the present one. Each
 step ends with a write of the migration's status, which begins the next step, also after a restart. A resource has one
@@ -28,7 +28,7 @@ NEEDED = ["update", "patch", "list"]
 PATIENCE_SECONDS = 60.0
 #: Objects that are listed at once.
 PAGE = 500
-#: The server may do better next time; other refusals end the migration.
+#: Status codes that are retried; other errors fail the migration.
 PASSING = frozenset({429, 500, 503, 504})
 
 
@@ -71,7 +71,9 @@ class StorageVersionMigrator(Syncer):
         self._migrations = informers.of(MIGRATIONS, Migration)
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        """Keys are resources with their groups. Notes of progress bring no round: one that fails writes them, too."""
+        """Enqueues migrations by group resource. Progress updates do not enqueue, since a failing sync
+        writes them too.
+        """
         self._migrations.add_key_handler(enqueue, lambda one: [one.group_resource], _stage)
 
     async def sync(self, key: str, now: float) -> float | None:
@@ -109,8 +111,8 @@ class StorageVersionMigrator(Syncer):
         """Objects that were written after the migration began have the present form already."""
         done, page = 0, {"limit": str(PAGE)}
         while True:
-            answer = await self._page(resource, page)
-            listed, more = answer.get("items") or (), answer["metadata"]
+            response = await self._page(resource, page)
+            listed, more = response.get("items") or (), response["metadata"]
             total = done + len(listed) + more.get("remainingItemCount", 0)
             for meta in (item["metadata"] for item in listed):
                 if int(meta["resourceVersion"]) <= int(one.status.resourceVersion):
@@ -154,10 +156,10 @@ class StorageVersionMigrator(Syncer):
         Unlike upstream, a failed migration leaves the stored versions: removing one of them would lose objects.
         """
         path = f"{DEFINITIONS}/{one.group_resource}"
-        if (definition := await self._client.find(path)) is None:
+        if (crd := await self._client.find(path)) is None:
             return
-        meta, listed = definition["metadata"], definition["status"].get("conditions") or []
-        told: Obj = next((each for each in listed if each["type"] == "StorageMigrating"), {})
+        meta, listed = crd["metadata"], crd["status"].get("conditions") or []
+        previous: Obj = next((each for each in listed if each["type"] == "StorageMigrating"), {})
         status: Obj = {}
         if not one.is_over:
             reason, message = "MigrationRunning", f"Migration {one.metadata.name} is running"
@@ -165,14 +167,14 @@ class StorageVersionMigrator(Syncer):
             reason, message = "MigrationFailed", "The migration has failed"
         else:
             reason, message = "MigrationSucceeded", "The migration has succeeded "
-            if told.get("observedGeneration") == meta["generation"]:
+            if previous.get("observedGeneration") == meta["generation"]:
                 message += "and the stored versions have been updated"
-                status["storedVersions"] = [each["name"] for each in definition["spec"]["versions"] if each["storage"]]
+                status["storedVersions"] = [each["name"] for each in crd["spec"]["versions"] if each["storage"]]
             else:
                 message += "but the stored versions have not been updated due to a generation mismatch"
         new = {"type": "StorageMigrating", "status": str(not one.is_over), "reason": reason, "message": message}
         new |= {"lastTransitionTime": timestamps.format(self._clock.now()), "observedGeneration": meta["generation"]}
-        status["conditions"] = [*(each for each in listed if each is not told), new]
+        status["conditions"] = [*(each for each in listed if each is not previous), new]
         body = {"metadata": {"resourceVersion": meta["resourceVersion"]}, "status": status}
         await self._client.patch(f"{path}/status", body, MERGE)
 

@@ -22,7 +22,7 @@ _NOTHING: dict[str, str] = {}
 
 
 class AnyObject(Struct, frozen=True, gc=False):
-    """The metadata of any kind, without labels and annotations: after `kubectl apply`, one has the whole object."""
+    """The metadata of any object, without labels and annotations: `kubectl apply` stores the whole object in one."""
 
     metadata: Meta
 
@@ -32,7 +32,7 @@ class AnyObject(Struct, frozen=True, gc=False):
 
 
 class Listed(Struct, Generic[T], frozen=True):
-    """The answer to a list."""
+    """The response to a list request."""
 
     items: list[T] | None = None
 
@@ -64,7 +64,7 @@ def is_true(conditions: Iterable[Condition], kind: str) -> bool:
 
 
 def number_in(annotations: dict[str, str], name: str) -> int:
-    """0 if the annotation is absent or not a number."""
+    """Returns an annotation as an integer, or 0 if it is absent or not a number."""
     try:
         return int(annotations.get(name, "0"))
     except ValueError:
@@ -226,7 +226,7 @@ class RollingUpdate(Struct, frozen=True):
 
 
 class Strategy(Struct, Generic[T], frozen=True):
-    """How old pods are replaced. The limits differ by the kind of their owner."""
+    """A workload's update strategy. The type of `rollingUpdate` depends on the workload's kind."""
 
     type: str = "RollingUpdate"
     rollingUpdate: T | None = None
@@ -368,17 +368,17 @@ class Node(Struct, frozen=True):
 
     @property
     def addresses(self) -> list[str]:
-        """Where other nodes and clients reach its servers: one of each IP family, the main one's first."""
+        """The node's InternalIP addresses: one per IP family, the primary family first."""
         return [one.address for one in self.status.addresses if one.type == "InternalIP"]
 
     @property
     def is_available(self) -> bool:
-        """Whether it is Ready and stays in the cluster."""
+        """Whether the node is Ready and not being deleted."""
         return is_true(self.status.conditions, "Ready") and self.metadata.deletionTimestamp is None
 
     @property
     def is_silent(self) -> bool:
-        """Whether its kubelet has been silent for too long."""
+        """Whether the Ready condition is Unknown, because the kubelet stopped sending heartbeats."""
         ready = condition(self.status.conditions, "Ready")
         return ready is not None and ready.status == "Unknown"
 
@@ -397,7 +397,7 @@ class NamespaceSpec(Struct, frozen=True):
 
 
 class ConditionsOnly(Struct, frozen=True):
-    """A status of which nothing else matters."""
+    """A status of which only the conditions are decoded."""
 
     conditions: list[Condition] = []
 
@@ -409,7 +409,7 @@ class Namespace(Struct, frozen=True):
 
 
 class Secret(Struct, frozen=True):
-    """Only the keys of `data` and the token matter here; values stay in base64."""
+    """A Secret's type and data; the values stay in base64."""
 
     metadata: Meta
     type: str = ""
@@ -465,7 +465,7 @@ def next_available(pods: Iterable[Pod], min_ready_seconds: int, now: float) -> f
 
 
 def scaled(value: int | str, total: int, *, round_up: bool) -> int:
-    """The count itself, or for `"25%"` the part of `total`. Validation has refused all other texts."""
+    """Resolves an integer or a percentage of `total`, such as "25%". Validation has rejected all other strings."""
     if isinstance(value, int):
         return value
     product = (natural(value.removesuffix("%")) or 0) * total

@@ -83,7 +83,7 @@ async def serve(values: Values, stop: asyncio.Event) -> None:
     # An error there ends the shim, which is then started again: otherwise no container would seem to end any more.
     async with side_tasks() as start:
         start(opened.events.follow())
-        # Running containers are taken over before the first call is answered, so that no answer is incomplete.
+        # Running containers are taken over before the first call is served, so that no response is incomplete.
         await opened.events.connected.wait()
         runtime, services = RuntimeService(opened), cri.DESCRIPTOR.services_by_name
         base = await runtime.streaming.start(values["streaming-address"], values["streaming-port"])
@@ -114,13 +114,13 @@ def main() -> int:
         fail(PROGRAM, "--runtime-handlers: pods on Docker always run with Docker's own runtime")
     if os.geteuid() != 0:
         fail(PROGRAM, "must run as root: it makes network namespaces and mounts")
-    # This folder will contain the images' volumes; users of the host must not be able to run programs from them.
+    # This directory will contain the images' volumes; users of the host must not be able to run programs from them.
     volumes = os.path.join(values["root"], "containers")
-    for folder, mode in ((values["root"], 0o711), (values["state"], 0o711), (volumes, 0o700)):
+    for directory, mode in ((values["root"], 0o711), (values["state"], 0o711), (volumes, 0o700)):
         try:
-            os.makedirs(folder, mode=mode, exist_ok=True)
+            os.makedirs(directory, mode=mode, exist_ok=True)
         except OSError as error:
-            fail(PROGRAM, f"folder {folder} cannot be made: {error.strerror}")
+            fail(PROGRAM, f"folder {directory} cannot be made: {error.strerror}")
     path = urlsplit(values["listen"]).path
     os.makedirs(os.path.dirname(path), exist_ok=True)
     if os.path.exists(path):  # an earlier process has left it, or one still serves it

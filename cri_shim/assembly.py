@@ -1,4 +1,4 @@
-"""What both backends give to the shim when they answer."""
+"""The bundle of components that a connected backend (containerd or Docker) provides to the shim."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -13,7 +13,7 @@ from cri_shim.core import Core
 from cri_shim.images.shared_images import SharedImages
 
 T = TypeVar("T")
-#: How long the shim's own start, and that of a container, waits for a backend's program that is away.
+#: How long the shim's own start, and that of a container, waits for a runtime that is down.
 RESTART_SECONDS = 60.0
 
 
@@ -22,17 +22,17 @@ class Events(Protocol):
     connected: asyncio.Event
 
     async def follow(self) -> None:
-        """Takes over running containers, then follows the backend's events for ever."""
+        """Takes over running containers, then follows the backend's events until cancelled."""
 
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """The program that runs the pods. It answers, and the records are loaded."""
+    """A connected container runtime with all its backend components, and with its records loaded."""
 
     core: Core
     #: What the node reports as its runtime, and the scheme of container ids in pods.
     runtime_name: str
-    #: Asks for the version of the program.
+    #: Returns the runtime's version.
     version: Callable[[], Awaitable[str]]
     sandboxes: SandboxBackend
     containers: ContainerBackend
@@ -40,7 +40,7 @@ class Opened:
     images: ImageBackend
     #: The command that adds an image to the node, for messages.
     load_command: str
-    #: The folder with images and containers, whose free space kubelets check.
+    #: The directory with images and containers, whose free space kubelets check.
     image_root: str
     cgroups: CgroupReader
     events: Events
@@ -49,7 +49,7 @@ class Opened:
 
 
 async def answer_of(ask: Callable[[], Awaitable[T]], clock: Clock, seconds: float) -> T:
-    """Asks until the backend's program answers; raises its last error after `seconds`."""
+    """Retries a runtime call on UNAVAILABLE or DEADLINE_EXCEEDED; raises the last error after `seconds`."""
     deadline = clock.monotonic() + seconds
     while True:
         try:

@@ -1,4 +1,4 @@
-"""What the shim needs of the program that runs the pods (`containerd/`, `docker/`). All methods raise RpcError."""
+"""The interfaces that a runtime backend (`containerd/`, `docker/`) implements. All methods raise RpcError."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 @dataclass(frozen=True, slots=True)
 class NewContainer:
-    """What the kubelet asks for, with what was found for it. `target` shares its process namespace."""
+    """A CreateContainer request with its sandbox and image resolved. It joins the PID namespace of `target`."""
 
     sandbox: SandboxRecord
     config: cri.ContainerConfig
@@ -28,17 +28,19 @@ class Output(Protocol):
     def reopen_log(self) -> None: ...
 
     async def wait_drained(self) -> None:
-        """The container has ended. Returns when the last byte is in the log, or when no more seems to come."""
+        """Waits until an exited container's output is in the log, or no more seems to arrive."""
 
     def close(self, *, remove: bool = False) -> None:
-        """With `remove`, the container has ended and nothing is kept for a later start of the shim."""
+        """Stops logging. `remove` means that the container has exited, so no state is kept for a shim restart."""
 
 
 class SandboxBackend(Protocol):
     """A sandbox's namespaces, and the pause container that keeps them. On containerd, most pods do without it."""
 
     async def create(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
-        """Sets id and `netns`. The record is saved before anything else is created, so that a crash leaves nothing."""
+        """Creates a sandbox, and sets the record's ID and `netns`. The record is saved first, so a crash
+        leaks nothing.
+        """
 
     async def start(self, record: SandboxRecord) -> None:
         """Starts the pause container if it does not run yet, and sets `pid`; or sets `pinned` if there is none."""
@@ -51,27 +53,30 @@ class SandboxBackend(Protocol):
 
 class ContainerBackend(Protocol):
     async def create(self, record: ContainerRecord, wanted: NewContainer) -> None:
-        """Sets the record's id and user, and saves it. Also raises ValueError and OSError for impossible configs."""
+        """Creates a container, sets the record's ID and user, and saves it.
+
+        Also raises ValueError or OSError for an invalid config.
+        """
 
     async def start(self, record: ContainerRecord) -> Output:
         """Starts the container's process and sets `pid`."""
 
     async def signal(self, container_id: str, number: int) -> None:
-        """Succeeds if the process has just ended or does not exist."""
+        """Sends a signal to a container. Succeeds if the process has just exited or does not exist."""
 
     async def release(self, container_id: str) -> None:
-        """Frees what is left of an ended process."""
+        """Frees the runtime resources of an exited process."""
 
     async def delete(self, record: ContainerRecord) -> None: ...
 
     async def update_resources(self, record: ContainerRecord, resources: Mapping[str, Any]) -> None:
-        """`resources` as in an OCI spec."""
+        """Updates a container's limits; `resources` is an OCI spec's `linux.resources`."""
 
     async def spec(self, container_id: str) -> Mapping[str, Any]:
-        """How the backend describes the container, for people."""
+        """Returns the backend's description of a container, for verbose status output."""
 
     async def disk_usage(self, container_id: str) -> tuple[int, int]:
-        """Bytes and inodes of the writable layer."""
+        """Returns bytes and inodes of the writable layer."""
 
 
 class CommandBackend(Protocol):
@@ -91,10 +96,10 @@ class ImageBackend(Protocol):
         """Finds an image by id, by the beginning of an id, or by any form of its name. Raises ValueError."""
 
     async def pull(self, name: str, credentials: Credentials | None) -> str:
-        """The pulled image's id. Also raises ValueError and RegistryError."""
+        """Pulls an image and returns its ID. Also raises ValueError or RegistryError."""
 
     async def remove(self, image: ImageInfo) -> None:
         """Removes all names of the image. Containers that use it go on."""
 
     async def disk_usage(self) -> tuple[int, int]:
-        """Bytes and inodes of all images and writable layers."""
+        """Returns bytes and inodes of all images and writable layers."""

@@ -10,7 +10,7 @@ USER_HZ_FREE_MAX = 1 << 62  # v1 writes "no limit" as a number just below 2^63
 
 @dataclass(frozen=True, slots=True)
 class CgroupUsage:
-    """Bytes and counts; `limit` is 0 if there is none."""
+    """A cgroup's resource usage, in bytes and counts; `limit` is 0 if there is none."""
 
     cpu_ns: int = 0
     memory: int = 0
@@ -34,7 +34,7 @@ class CgroupReader:
         self._traits, self._mount, self._scope, self._orphans = traits, mount, scope, orphans
 
     def path(self, parent: str, container_id: str = "") -> str:
-        """The path of a pod's group, or of a container's group in it, relative to a hierarchy's root."""
+        """Returns the path of a pod's group, or of a container's group in it, relative to a hierarchy's root."""
         if self._traits.systemd_cgroup:
             slices = expand_slice(parent.rstrip("/").rpartition("/")[2] or "system.slice")
             return f"{slices}/{self._scope}-{container_id}.scope" if container_id else slices
@@ -42,7 +42,7 @@ class CgroupReader:
         return f"{base}/{container_id}" if container_id else base
 
     def usage(self, path: str) -> CgroupUsage | None:
-        """None when the group does not exist."""
+        """Reads a cgroup's resource usage; None if the cgroup does not exist."""
         try:
             return self._version2(path) if self._traits.cgroup_version == 2 else self._version1(path)
         except FileNotFoundError:

@@ -1,4 +1,4 @@
-"""A CNI client: reads the first network list of a folder and runs its plugins for a sandbox.
+"""A CNI client: reads the first network list of a directory and runs its plugins for a sandbox.
 
 A later DEL needs the original list and its result. The caller stores both in the sandbox's record, so that the address
 is released even if the file was changed or deleted.
@@ -81,7 +81,7 @@ def load_network_list(directory: str) -> NetworkList:
 def plugin_input(
     network: NetworkList, plugin: Mapping[str, Any], attachment: Attachment, previous: Mapping[str, Any] | None
 ) -> dict[str, Any]:
-    """The JSON for a plugin's standard input."""
+    """Returns the JSON for a plugin's standard input."""
     config = {key: value for key, value in plugin.items() if key != "capabilities"}
     config["name"], config["cniVersion"] = network.name, network.cniVersion
     wanted = plugin.get("capabilities") or {}
@@ -96,7 +96,7 @@ def plugin_input(
 
 
 def addresses(result: Mapping[str, Any]) -> list[str]:
-    """The pod's own addresses: those on interfaces inside its namespace, in the plugin's order."""
+    """Returns the pod's own addresses: those on interfaces inside its namespace, in the plugin's order."""
     interfaces = result.get("interfaces") or []
     found = []
     for entry in result.get("ips") or []:

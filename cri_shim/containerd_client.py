@@ -42,7 +42,10 @@ def any_json(type_url: str, value: Mapping[str, Any]) -> AnyMessage:
 
 
 class Containerd:
-    """The shim creates leases with `lease_prefix`, and after a crash removes only leases with this prefix."""
+    """A client for one containerd namespace.
+
+    Leases are created with `lease_prefix`, and only leases with this prefix are removed after a crash.
+    """
 
     def __init__(
         self, channel: Http2Channel, namespace: str, snapshotter: str = "overlayfs", lease_prefix: str = "skiff"
@@ -95,7 +98,7 @@ class Containerd:
         systemd_cgroup: bool = False,
         program: str = "",
     ) -> None:
-        """With the snapshot of the same name. `program` runs the container instead of runc."""
+        """Creates a container on the snapshot of the same name. `program` is an OCI runtime to use instead of runc."""
         container = pb.Container(
             id=container_id,
             labels=dict(labels),
@@ -118,9 +121,9 @@ class Containerd:
         await self.call(CONTAINERS, "Update", request, Empty)
 
     async def spec(self, container_id: str) -> dict[str, Any]:
-        """The container's present OCI spec."""
-        answer = await self.call(CONTAINERS, "Get", pb.ObjectId(id=container_id), pb.GetContainerResponse)
-        return json.loads(answer.container.spec.value)
+        """Returns the container's present OCI spec."""
+        response = await self.call(CONTAINERS, "Get", pb.ObjectId(id=container_id), pb.GetContainerResponse)
+        return json.loads(response.container.spec.value)
 
     async def delete_container(self, container_id: str) -> None:
         await ignore_missing(self.call(CONTAINERS, "Delete", pb.ObjectId(id=container_id), Empty))
@@ -143,7 +146,10 @@ class Containerd:
         return (await self.call(TASKS, "Create", request, pb.CreateTaskResponse, timeout=120.0)).pid
 
     async def start(self, container_id: str, exec_id: str = "") -> int:
-        """Not ended half way by a cancellation: containerd would start no other process here for seconds."""
+        """Starts a task or exec process and returns its PID.
+
+        Shielded from cancellation, after which containerd would start no other process here for seconds.
+        """
         request = pb.ProcessId(container_id=container_id, exec_id=exec_id)
         return (await to_the_end(self.call(TASKS, "Start", request, pb.StartResponse, timeout=120.0))).pid
 
@@ -159,8 +165,8 @@ class Containerd:
         await ignore_missing(self.call(TASKS, "Delete", pb.ProcessId(container_id=container_id), Empty))
 
     async def tasks(self) -> dict[str, pb.Process]:
-        answer = await self.call(TASKS, "List", Empty(), pb.ListTasksResponse)
-        return {task.id or task.container_id: task for task in answer.tasks}
+        response = await self.call(TASKS, "List", Empty(), pb.ListTasksResponse)
+        return {task.id or task.container_id: task for task in response.tasks}
 
     async def task(self, container_id: str) -> pb.Process | None:
         request = pb.ProcessId(container_id=container_id)
@@ -168,7 +174,7 @@ class Containerd:
         return found.process if found is not None else None
 
     async def exec(self, streams: ExecStreams, process: Mapping[str, Any]) -> None:
-        """`process` as in an OCI spec."""
+        """Creates an exec process; `process` is an OCI spec's `process`."""
         request = pb.ExecProcessRequest(
             container_id=streams.container_id,
             exec_id=streams.exec_id,
@@ -205,7 +211,7 @@ class Containerd:
         return (await self.call(SNAPSHOTS, "Prepare", request, pb.MountsResponse, lease=lease)).mounts
 
     async def view_snapshot(self, key: str, parent: str, labels: Mapping[str, str]) -> Sequence[pb.Mount]:
-        """A read-only view of a committed snapshot, which stays until it is removed."""
+        """Returns a read-only view of a committed snapshot, which stays until it is removed."""
         kept = KEPT | dict(labels)
         request = pb.NewSnapshotRequest(snapshotter=self.snapshotter, key=key, parent=parent, labels=kept)
         return (await self.call(SNAPSHOTS, "View", request, pb.MountsResponse)).mounts
@@ -224,23 +230,25 @@ class Containerd:
         return found is not None
 
     async def snapshot_root(self, probe: str) -> str:
-        """The snapshotter's folder on disk, taken from the mounts of an empty snapshot."""
+        """Returns the snapshotter's directory on disk, taken from the mounts of an empty snapshot."""
         mounts = await self.prepare_snapshot(probe, "")
         await self.remove_snapshot(probe)
         source = mounts[0].source if mounts else ""
         return source.partition("/snapshots/")[0]
 
     async def snapshot_usage(self, key: str) -> pb.UsageResponse | None:
-        """Takes long for a layer that a container may still write: all its files are looked at."""
+        """Returns a snapshot's disk usage, or None if it is gone. Slow for a writable layer, whose files are all
+        scanned.
+        """
         request = pb.SnapshotId(snapshotter=self.snapshotter, key=key)
         return await ignore_missing(self.call(SNAPSHOTS, "Usage", request, pb.UsageResponse, timeout=600.0))
 
     async def snapshot_keys(self, *filters: str) -> list[str]:
         request = pb.ListSnapshotsRequest(snapshotter=self.snapshotter, filters=filters)
         keys: list[str] = []
-        async for answer in self.stream(SNAPSHOTS, "List", request):
-            if isinstance(answer, pb.ListSnapshotsResponse):
-                keys += [info.name for info in answer.info]
+        async for response in self.stream(SNAPSHOTS, "List", request):
+            if isinstance(response, pb.ListSnapshotsResponse):
+                keys += [info.name for info in response.info]
         return keys
 
     async def remove_snapshot(self, key: str) -> None:
@@ -259,7 +267,7 @@ class Containerd:
                 await self.delete_lease(lease.id)
 
     async def events(self) -> AsyncIterator[pb.Envelope]:
-        """Exits and out-of-memory kills in our namespace, and the events that `mark` publishes."""
+        """Yields the exit and OOM events of our namespace, and the events that `mark` publishes."""
         filters = [f'namespace=={self.namespace},topic~="^/(tasks/(exit|oom)|skiff/mark)$"']
         request = pb.Filters(filters=filters)
         async for envelope in self.stream(EVENTS, "Subscribe", request):

@@ -14,7 +14,10 @@ def containerd_config(
     cni_bin_dir: str = "/usr/lib/cni",
     cni_conf_dir: str = "/etc/cni/net.d",
 ) -> str:
-    """With `cri_plugin`, containerd itself serves CRI on `socket`, and our pause image must be loaded before."""
+    """Returns containerd's config.toml.
+
+    With `cri_plugin`, containerd itself serves CRI on `socket`, and our pause image must be loaded first.
+    """
     disabled = ["io.containerd.internal.v1.opt"] if cri_plugin else ["io.containerd.internal.v1.opt", CRI]
     text = f"""version = 2
 root = {json.dumps(root)}

@@ -25,7 +25,7 @@ UNKNOWN_EXIT = 255
 
 
 class EventFeed:
-    """For GetContainerEvents. Each subscriber has a bounded queue; its stream ends if it is too slow."""
+    """Broadcasts to GetContainerEvents subscribers. Each has a bounded queue, and is disconnected if it is too slow."""
 
     def __init__(self) -> None:
         self._queues: set[asyncio.Queue[cri.ContainerEventResponse | None]] = set()
@@ -124,7 +124,7 @@ def _lookup(known: Mapping[str, T], identity: str, what: str) -> T:
 
 @dataclass(frozen=True, slots=True)
 class Core:
-    """Also records how containers and sandboxes end, and announces changes to those who watch."""
+    """The shim's shared state. Also records container and sandbox exits, and publishes CRI events."""
 
     settings: ShimSettings
     traits: HostTraits
@@ -146,7 +146,9 @@ class Core:
             return file.read()
 
     async def container_ended(self, record: ContainerRecord, status: int, at_ns: int, reason: str = "") -> None:
-        """The caller holds the container's lock."""
+        """Records a container's exit after draining its output, and publishes it. The caller holds the container's
+        lock.
+        """
         running = self.store.running(record.id)
         if running.io is not None:
             await running.io.wait_drained()
@@ -159,7 +161,10 @@ class Core:
         self.announce(record.id, record.sandbox_id, cri.CONTAINER_STOPPED_EVENT)
 
     async def save_end(self, record: ContainerRecord) -> None:
-        """Saves an end. If that fails, the state in memory is right; later, the missing process shows the end."""
+        """Persists a container's exit, and only logs errors.
+
+        The state in memory stays correct, and after a restart the missing process reveals the exit.
+        """
         try:
             await self.store.save(record)
         except RpcError as error:

@@ -1,5 +1,5 @@
-"""What `skiff` may use besides `images/`: containerd's configuration, errands at Docker, and what this host can do
-for containers.
+"""The shim's interface for `skiff`, apart from `images/`: containerd configuration, Docker operations,
+host features.
 """
 
 from cri_shim.containerd_config import containerd_config

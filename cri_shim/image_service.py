@@ -48,13 +48,13 @@ class ImageService:
             raise RpcError(Code.INVALID_ARGUMENT, str(error)) from error
 
     async def image_status(self, request: cri.ImageRequest, _: CallContext) -> cri.ImageStatusResponse:
-        answer = cri.ImageStatusResponse()
+        response = cri.ImageStatusResponse()
         found = await self._find(request.image.image)
         if found is not None:
-            answer.image.CopyFrom(image_message(found))
+            response.image.CopyFrom(image_message(found))
             if request.verbose:
-                answer.info["info"] = json.dumps({"chainID": found.chain, "imageSpec": dict(found.config)})
-        return answer
+                response.info["info"] = json.dumps({"chainID": found.chain, "imageSpec": dict(found.config)})
+        return response
 
     async def pull_image(self, request: cri.PullImageRequest, _: CallContext) -> cri.PullImageResponse:
         name, auth = request.image.image, request.auth
@@ -105,9 +105,9 @@ class ImageService:
 
     async def image_fs_info(self, *_: object) -> cri.ImageFsInfoResponse:
         size, inodes = await self._kept.disk_usage()
-        answer = cri.ImageFsInfoResponse()
-        for listed in (answer.image_filesystems, answer.container_filesystems):
+        response = cri.ImageFsInfoResponse()
+        for listed in (response.image_filesystems, response.container_filesystems):
             filesystem = listed.add(timestamp=self._opened.core.now_ns())
             filesystem.fs_id.mountpoint = self._opened.image_root
             filesystem.used_bytes.value, filesystem.inodes_used.value = size, inodes
-        return answer
+        return response

@@ -14,14 +14,17 @@ logger = logging.getLogger(__name__)
 
 
 def remove_leftovers(settings: ShimSettings, sandboxes: Collection[str], containers: Collection[str]) -> list[str]:
-    """Call it once at the start, before anything new is created; returns the removed paths."""
+    """Removes the files of unknown sandboxes and containers, and returns their paths.
+
+    Call it once at startup, before anything is created.
+    """
     networks = {os.path.basename(settings.netns(identity)) for identity in sandboxes}
 
     def forget_sandbox(path: str) -> None:
         sandbox_files.remove(settings, os.path.basename(path))
 
     removed: list[str] = []
-    for folder, known, remove in (
+    for directory, known, remove in (
         (os.path.join(settings.root, "sandboxes"), sandboxes, forget_sandbox),
         (os.path.join(settings.state, "sandboxes"), sandboxes, forget_sandbox),
         (os.path.join(settings.state, "netns"), networks, linux_syscalls.remove_namespace),
@@ -29,10 +32,10 @@ def remove_leftovers(settings: ShimSettings, sandboxes: Collection[str], contain
         (os.path.join(settings.state, "io"), containers, remove_tree),
         (os.path.join(settings.root, "containers"), containers, remove_tree),
     ):
-        for name in sorted(os.listdir(folder)) if os.path.isdir(folder) else ():
+        for name in sorted(os.listdir(directory)) if os.path.isdir(directory) else ():
             if name not in known:
-                remove(os.path.join(folder, name))
-                removed.append(os.path.join(folder, name))
+                remove(os.path.join(directory, name))
+                removed.append(os.path.join(directory, name))
     if removed:
         logger.info("removed %d folders of pods and processes that are no more", len(removed))
     return removed

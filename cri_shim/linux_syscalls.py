@@ -54,7 +54,7 @@ async def create_namespaces(
     def work() -> None:
         what, kinds = f"create namespaces ({', '.join(paths)})", sum(NAMESPACES[kind] for kind in paths)
         if users:
-            # A process with threads cannot get a user namespace; cat answers when it has one.
+            # A process with threads cannot get a user namespace; cat responds when it has one.
             program = ["unshare", *(f"--{kind}" for kind in paths), "cat"]
             with subprocess.Popen(program, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0) as other:
                 assert other.stdin is not None
@@ -107,7 +107,7 @@ def pin_netns(pid: int, path: str) -> None:
 
 
 def is_pinned(path: str) -> bool:
-    """Whether a namespace is mounted at `path`; after an unmount, a plain file is left."""
+    """Returns whether a namespace is mounted at `path`; after an unmount, a plain file is left."""
     try:
         return os.stat(path).st_dev == os.stat("/proc/self/ns/net").st_dev
     except FileNotFoundError:
@@ -133,5 +133,5 @@ async def in_netns(path: str, work: Callable[[], T]) -> T:
 
 
 async def socket_in_netns(path: str, family: int, kind: int = socket.SOCK_STREAM) -> socket.socket:
-    """A socket in the namespace that is pinned at `path`."""
+    """Returns a socket in the namespace that is pinned at `path`."""
     return await in_netns(path, lambda: socket.socket(family, kind | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC))

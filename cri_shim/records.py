@@ -32,7 +32,11 @@ class SandboxRecord(msgspec.Struct, kw_only=True):
         return cri.PodSandboxConfig.FromString(self.config)
 
     def namespace(self, kind: str) -> str:
-        """The file of one, by its name in /proc/PID/ns: the host's where the pod has none of its own."""
+        """Returns the path of a Linux namespace of this sandbox.
+
+        `kind` is an entry of /proc/PID/ns, such as "net" or "ipc"; see namespaces(7). If the pod shares that namespace
+        with the host, the path refers to the host's.
+        """
         return self.pinned.get(kind) or f"/proc/{self.pid or 1}/ns/{kind}"
 
 
@@ -63,7 +67,7 @@ class ContainerRecord(msgspec.Struct, kw_only=True):
 
     @property
     def log_own(self) -> int:
-        """How many parts of the log's path the kubelet has created: the pod's folder and what is in it."""
+        """How many parts of the log's path the kubelet has created: the pod's directory and what is in it."""
         return self.container_config().log_path.strip("/").count("/") + 2
 
     @property
@@ -80,7 +84,7 @@ logger = logging.getLogger(__name__)
 
 
 class RecordFiles:
-    """One file for each sandbox and container. `root`: the shim's folder for files that outlive a reboot.
+    """One file for each sandbox and container. `root`: the shim's directory for files that outlive a reboot.
 
     A file costs a fraction of a change in containerd's metadata, for which containerd waits for the disk twice, one
     change after the other. Files are not forced onto the disk: if the host loses its power, its containers have ended
@@ -91,11 +95,11 @@ class RecordFiles:
         self._folder = Path(root, "records")
 
     async def load(self) -> list[Record]:
-        """All records. Each backend also removes what it has without one."""
+        """Loads all records. Each backend also removes its containers that have no record."""
         raise NotImplementedError
 
     def read(self) -> list[Record]:
-        """All records. Call it before anything is saved: it removes files that are not whole. Blocks."""
+        """Reads all records and deletes incomplete files, so call it before anything is saved. Blocks."""
         self._folder.mkdir(mode=0o700, parents=True, exist_ok=True)
         found: list[Record] = []
         for path in self._folder.iterdir():
@@ -112,7 +116,7 @@ class RecordFiles:
         return found
 
     async def save(self, record: Record) -> None:
-        """The caller makes sure that a record is only saved once at a time."""
+        """Writes a record atomically. The caller must not save the same record concurrently."""
         path = self._folder / f"{record.id}{SANDBOX if isinstance(record, SandboxRecord) else CONTAINER}"
         try:
             # The filesystem may be busy with writing its journal.

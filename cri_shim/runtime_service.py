@@ -18,7 +18,9 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 
 class RuntimeService:
-    """Lists are not streamed: upstream's kubelet asks for them whole if we do not know the method."""
+    """The CRI RuntimeService. Streaming list methods are not implemented; upstream's kubelet falls back to
+    plain lists.
+    """
 
     def __init__(self, opened: Opened) -> None:
         core = opened.core
@@ -75,15 +77,15 @@ class RuntimeService:
     ) -> cri.PodSandboxStatusResponse:
         record = self._core.store.sandbox(request.pod_sandbox_id)
         live = record.id in self._core.store.live_sandboxes
-        answer = cri.PodSandboxStatusResponse(status=views.sandbox_status(record, live))
-        answer.containers_statuses.extend(
+        response = cri.PodSandboxStatusResponse(status=views.sandbox_status(record, live))
+        response.containers_statuses.extend(
             views.container_status(each) for each in self._core.store.containers_of(record.id)
         )
-        answer.timestamp = self._core.now_ns()
+        response.timestamp = self._core.now_ns()
         if request.verbose:
             info = {"pid": record.pid, "netns": record.netns, "cniResult": json.loads(record.cni_result or "null")}
-            answer.info["info"] = json.dumps(info)
-        return answer
+            response.info["info"] = json.dumps(info)
+        return response
 
     async def list_pod_sandbox(self, request: cri.ListPodSandboxRequest, _: CallContext) -> cri.ListPodSandboxResponse:
         store = self._core.store
@@ -107,7 +109,7 @@ class RuntimeService:
     async def start_container(self, request: cri.ContainerId, _: CallContext) -> cri.Empty:
         await self._containers.start(request.container_id)
         self._announce(request.container_id, cri.CONTAINER_STARTED_EVENT)
-        # The event goes first: a kubelet that gets it after the answer looks at the pod twice.
+        # The event goes first: a kubelet that gets it after the response looks at the pod twice.
         await asyncio.sleep(0)
         return cri.Empty()
 
@@ -130,12 +132,12 @@ class RuntimeService:
         self, request: cri.ContainerStatusRequest, _: CallContext
     ) -> cri.ContainerStatusResponse:
         record = self._core.store.container(request.container_id)
-        answer = cri.ContainerStatusResponse(status=views.container_status(record))
+        response = cri.ContainerStatusResponse(status=views.container_status(record))
         if request.verbose:
             spec = await self._opened.containers.spec(record.id)
             info = {"sandboxID": record.sandbox_id, "pid": record.pid, "runtimeSpec": spec}
-            answer.info["info"] = json.dumps(info)
-        return answer
+            response.info["info"] = json.dumps(info)
+        return response
 
     async def update_container_resources(
         self, request: cri.UpdateContainerResourcesRequest, _: CallContext
@@ -195,7 +197,7 @@ class RuntimeService:
     # the runtime itself
 
     async def update_runtime_config(self, *_: object) -> cri.Empty:
-        """A new pod CIDR has no effect: the kubelet writes the CNI configuration itself."""
+        """Ignores the new pod CIDR: the kubelet writes the CNI configuration itself."""
         return cri.Empty()
 
     async def runtime_config(self, *_: object) -> cri.RuntimeConfigResponse:
@@ -205,27 +207,27 @@ class RuntimeService:
     async def status(self, request: cri.StatusRequest, _: CallContext) -> cri.StatusResponse:
         # While it restarts, this call fails as well, so that kubelets give it 30 s before they call the node not ready.
         await self._opened.version()
-        core, answer = self._core, cri.StatusResponse()
-        answer.status.conditions.add(type="RuntimeReady", status=True)
-        network = answer.status.conditions.add(type="NetworkReady", status=True)
+        core, response = self._core, cri.StatusResponse()
+        response.status.conditions.add(type="RuntimeReady", status=True)
+        network = response.status.conditions.add(type="NetworkReady", status=True)
         try:
             core.cni.check_plugins(await asyncio.to_thread(load_network_list, core.settings.cni_conf_dir))
         except CniError as error:
             network.status, network.reason = False, "NetworkPluginNotReady"
             network.message = f"Network plugin returns error: {error}"
         for name in ("", "runc"):
-            handler = answer.runtime_handlers.add(name=name)
+            handler = response.runtime_handlers.add(name=name)
             handler.features.recursive_read_only_mounts = core.traits.recursive_read_only
             handler.features.user_namespaces = core.traits.user_namespaces
         for name in core.settings.runtimes:
-            answer.runtime_handlers.add(name=name)
-        answer.features.supplemental_groups_policy = True
+            response.runtime_handlers.add(name=name)
+        response.features.supplemental_groups_policy = True
         if request.verbose:
             settings = core.settings
-            answer.info["config"] = json.dumps(
+            response.info["config"] = json.dumps(
                 {"root": settings.root, "state": settings.state, "cniConfDir": settings.cni_conf_dir}
             )
-        return answer
+        return response
 
     async def get_container_events(self, *_: object) -> AsyncIterator[cri.ContainerEventResponse]:
         async for event in self._core.feed.subscribe():

@@ -39,14 +39,14 @@ class ShimSettings:
     runtimes: Mapping[str, str] = field(default_factory=dict)
 
     def sandbox_root(self, sandbox_id: str) -> str:
-        """The folder for files that survive a reboot: hosts, resolv.conf, hostname."""
+        """Returns the directory for files that survive a reboot: hosts, resolv.conf, hostname."""
         return os.path.join(self.root, "sandboxes", sandbox_id)
 
     def sandbox_state(self, sandbox_id: str) -> str:
         return os.path.join(self.state, "sandboxes", sandbox_id)
 
     def container_root(self, container_id: str) -> str:
-        """The folder for volumes that a container's image declares."""
+        """Returns the directory for volumes that a container's image declares."""
         return os.path.join(self.root, "containers", container_id)
 
     def netns(self, sandbox_id: str) -> str:
@@ -61,16 +61,16 @@ def kernel_version() -> tuple[int, ...]:
 
 
 def runc_features() -> dict[str, Any]:
-    """Empty without runc, and for versions that cannot list their options: these have none of the newer ones."""
+    """Returns the output of `runc features`; empty without runc, or if it is too old to have the newer features."""
     if runc := shutil.which("runc"):
-        answer = subprocess.run([runc, "features"], capture_output=True, check=False, timeout=60)
+        result = subprocess.run([runc, "features"], capture_output=True, check=False, timeout=60)
         with contextlib.suppress(ValueError):
-            return dict(json.loads(answer.stdout))
+            return dict(json.loads(result.stdout))
     return {}
 
 
 def has_user_namespaces(features: Mapping[str, Any]) -> bool:
-    """Whether pods can have users of their own, with a runc of these features."""
+    """Returns whether the kernel and a runc with these features support user namespaces for pods."""
     idmap = features.get("linux", {}).get("mountExtensions", {}).get("idmap", {})
     return bool(idmap.get("enabled")) and kernel_version() >= IDMAPPED_TMPFS_SINCE
 

@@ -98,8 +98,8 @@ class Assembly:
     async def bind(self) -> None:
         """Opens all listening sockets. Raises StartError.
 
-        This comes before the data folder is created: a member that cannot serve must not leave a log behind, since
-        later starts would continue that log and ignore their flags for a new cluster.
+        This comes before the data directory is created: a member that cannot serve must not leave a WAL behind, since
+        later starts would continue it and ignore their flags for a new cluster.
         """
         settings = self.settings
         tls = settings.client_tls
@@ -114,7 +114,7 @@ class Assembly:
             raise StartError(_reason(problem)) from None
 
     async def open(self) -> None:
-        """Opens the data folder and creates replica and node. Raises StartError."""
+        """Opens the data directory and creates the replica and the Raft node. Raises StartError."""
         settings = self.settings
         try:
             await asyncio.to_thread(self._lock_folder)
@@ -177,7 +177,7 @@ class Assembly:
         has_users: Callable[[], bool],
         authenticates: Callable[[Mapping[str, str]], bool],
     ) -> None:
-        """Starts to answer on the sockets that `bind` has opened. For `authenticates`, see `Http2Host`."""
+        """Starts serving on the sockets that `bind` has opened. For `authenticates`, see `Http2Host`."""
         settings, clients = self.settings, self._clients
         handler = PeerHandler(self.node, self.storage, self.clock)
         peer_services = [RpcService(PEER, handler), RpcService(PEER_STORE, self.questions)]

@@ -1,7 +1,7 @@
-"""How a member gets its identity: it founds a cluster, joins one, or continues after a stop.
+"""Bootstraps a member: it starts a new cluster, joins an existing one, or restarts from its data directory.
 
-A member that has lost its data must not found its cluster again: it may have voted already, and could vote a second
-time. A founder with an empty folder therefore first asks the others whether they know it.
+A member that has lost its data must not bootstrap its cluster again: it may have voted already, and could vote twice.
+So with an empty data directory it first checks whether its peers know it.
 """
 
 import asyncio
@@ -40,13 +40,15 @@ class FoundingError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Origin:
+    """The state from which a member starts, and the peers to contact when it joins a cluster."""
+
     restart: Restart
     #: Members to contact before the log has named them.
     seeds: tuple[Member, ...] = ()
 
 
 def founders(settings: StoreSettings) -> list[Member]:
-    """Equal for all members that have the same flags."""
+    """Returns the members in --initial-cluster. Their IDs are the same on all members with the same flags."""
     return [
         Member(roster.member_id(urls, settings.values["initial-cluster-token"]), name, urls, ())
         for name, urls in settings.initial_cluster.items()
@@ -54,7 +56,7 @@ def founders(settings: StoreSettings) -> list[Member]:
 
 
 async def establish(settings: StoreSettings, storage: Storage) -> Origin:
-    """Raises FoundingError, CorruptionError, or OSError for the folder."""
+    """Opens or initializes the data directory. Raises `FoundingError`, CorruptionError or OSError."""
     members = founders(settings)
     if await asyncio.to_thread(storage.exists):
         bootstrap = members if settings.is_new_cluster else ()
@@ -75,10 +77,10 @@ async def establish(settings: StoreSettings, storage: Storage) -> Origin:
         raise FoundingError(f"--force-new-cluster goes on from what a lost cluster left; {settings.data_dir} is empty")
     others = [url for m in members if m.name != settings.name for url in m.peer_urls]
     own = next(member for member in members if member.name == settings.name)
-    answers = await asyncio.gather(*(ask_members(url, settings.peer_client_tls) for url in others))
-    known = [answer for answer in answers if answer is not None]
+    responses = await asyncio.gather(*(ask_members(url, settings.peer_client_tls) for url in others))
+    known = [response for response in responses if response is not None]
     if settings.is_new_cluster:
-        if any(m.id == own.id and m.client_urls for answer in known for m in answer.members):
+        if any(m.id == own.id and m.client_urls for response in known for m in response.members):
             raise FoundingError(
                 f"member {own.id:x} ({own.name}) belongs to a running cluster already but its data folder "
                 f"{settings.data_dir} is empty; remove it there with `etcdctl member remove`, add it anew and start it "
@@ -87,10 +89,10 @@ async def establish(settings: StoreSettings, storage: Storage) -> Origin:
         identity = Identity(
             roster.cluster_id([m.id for m in members], settings.values["initial-cluster-token"]), own.id
         )
-        for url, answer in zip(others, answers, strict=True):
-            if answer is not None and answer.cluster_id != identity.cluster_id:
+        for url, response in zip(others, responses, strict=True):
+            if response is not None and response.cluster_id != identity.cluster_id:
                 raise FoundingError(
-                    f"the member at {url} is of cluster {answer.cluster_id:x}, but these flags found cluster "
+                    f"the member at {url} is of cluster {response.cluster_id:x}, but these flags found cluster "
                     f"{identity.cluster_id:x}; give all members the same --initial-cluster and --initial-cluster-token"
                 )
         nameless = [Member(m.id, "", m.peer_urls, ()) for m in members]
@@ -99,7 +101,7 @@ async def establish(settings: StoreSettings, storage: Storage) -> Origin:
 
 
 def _roster(restart: Restart) -> Roster:
-    """The members as stored in the folder; the last changes may not be committed yet."""
+    """Returns the membership stored in the data directory; the last changes may not be committed yet."""
     known = Roster.decode(restart.snapshot.header.membership) if restart.snapshot is not None else Roster()
     for entry in restart.entries:
         if entry.kind in CHANGES:
@@ -111,9 +113,9 @@ def _roster(restart: Restart) -> Roster:
 
 
 def _check_owner(settings: StoreSettings, restart: Restart) -> None:
-    """A member may change its name or its address; if both differ, the folder belongs to another member.
+    """A member may change its name or its address; if both differ, the data directory belongs to another member.
 
-    A lone member that has never run, since its folder comes from a backup, has no name yet: it may be anywhere.
+    A lone member that has never run, since its data directory comes from a backup, has no name yet: it may be anywhere.
     """
     known = _roster(restart)
     mine = known.get(restart.identity.member_id)
@@ -155,8 +157,8 @@ async def _join(settings: StoreSettings, storage: Storage, known: Sequence[peer_
             "no member of the cluster answers at the addresses in --initial-cluster; one must run to be joined"
         )
     wanted = set(settings.advertise_peer_urls)
-    for answer in known:
-        mine = next((m for m in answer.members if wanted & set(m.peer_urls)), None)
+    for response in known:
+        mine = next((m for m in response.members if wanted & set(m.peer_urls)), None)
         if mine is None:
             continue
         if mine.client_urls:
@@ -166,10 +168,10 @@ async def _join(settings: StoreSettings, storage: Storage, known: Sequence[peer_
             )
         seeds = tuple(
             Member(m.id, m.name, tuple(m.peer_urls), tuple(m.client_urls), m.is_learner)
-            for m in answer.members
+            for m in response.members
             if m.id != mine.id
         )
-        identity = Identity(answer.cluster_id, mine.id)
+        identity = Identity(response.cluster_id, mine.id)
         return Origin(await asyncio.to_thread(storage.create, identity), seeds)
     raise FoundingError(
         f"the cluster has no member with peer address {','.join(sorted(wanted))}; run "

@@ -2,7 +2,7 @@
 
 Committed entries are applied to a `StateMachine`. The gRPC services use a `ReplicatedLog`: they propose bytes and get
 the object that applying these bytes has returned, they wait for linearizable reads, and they read the membership. Each
-failure that they see is an `EtcdError`, and the client gets it as the answer.
+failure that they see is an `EtcdError`, and the client gets it as the response.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -50,7 +50,7 @@ class StateMachine(Protocol):
     def apply(self, entries: Sequence[AppliedEntry]) -> list[object]:
         """Applies entries in order; returns one result for each, which the proposer gets if it waits at this member.
 
-        It must be deterministic: the same entries give the same state on every member. A request that is refused (a
+        It must be deterministic: the same entries give the same state on every member. A request that is rejected (a
         failed quota check, a compacted revision, …) is a result, too, not an exception: after an exception the member
         stops, since its state could differ from the others'.
         """
@@ -62,7 +62,7 @@ class StateMachine(Protocol):
         """Reads the state that `snapshot` has written, for `become`. May run on another thread; changes nothing."""
 
     def become(self, loaded: object) -> object:
-        """Replaces the present state by the result of `load`. Returns what takes long to free of the old one."""
+        """Replaces the state with the result of `load`. Returns the part of the old state that is slow to free."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,19 +77,19 @@ class Member:
 
 
 class EtcdError(RpcError):
-    """The node or the store refuses a request, with the code and the text that etcd's clients know.
+    """The node or the store rejects a request, with the code and the text that etcd's clients know.
 
     If the text says that a proposal timed out, it may still be applied later: the entry may be in a log already.
     """
 
 
 def unavailable(message: str) -> EtcdError:
-    """A refusal that a client may retry elsewhere or later."""
+    """Returns an UNAVAILABLE error, which a client may retry later or on another member."""
     return EtcdError(Code.UNAVAILABLE, "etcdserver: " + message)
 
 
 def precondition(message: str) -> EtcdError:
-    """A refusal that stays until the state of the cluster changes."""
+    """Returns a FAILED_PRECONDITION error, which persists until the state of the cluster changes."""
     return EtcdError(Code.FAILED_PRECONDITION, "etcdserver: " + message)
 
 
@@ -100,7 +100,7 @@ LeadershipCallback = Callable[[bool, int], None]
 
 
 class Waiter(Protocol):
-    """Gets the result of a proposal, once, in the same turn of the event loop in which it is known."""
+    """Receives the result of a proposal, once, in the event-loop iteration in which it becomes known."""
 
     def cancelled(self) -> bool:
         """Whether nobody needs the result any more: a proposal that was not sent yet may then be dropped."""
@@ -113,19 +113,19 @@ class ReplicatedLog(Protocol):
     """One member of the replicated log, as the gRPC services see it."""
 
     async def propose(self, data: bytes) -> object:
-        """Replicates and applies; returns the result of this member's `StateMachine.apply`. Raises Refusal.
+        """Replicates and applies a request; returns the result of the local `StateMachine.apply`. Raises EtcdError.
 
-        Works on any member. All proposals that wait at the same moment share one append and one fdatasync.
+        Works on any member. Concurrent proposals share one append and one fdatasync.
         """
 
     def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
-        """Like `propose`, without a task: `waiter` gets the result in a later turn of the loop. Raises Refusal.
+        """Like `propose`, without a task: `waiter` gets the result in a later event-loop iteration. Raises EtcdError.
 
-        With `is_patient` it may wait up to half a second for others, to share their fdatasync.
+        With `is_patient` it may be deferred by up to half a second, to share an fdatasync.
         """
 
     async def read_index(self) -> None:
-        """Returns when this member has applied everything that was committed at the time of the call. Raises Refusal.
+        """Waits until this member has applied everything committed at the time of the call. Raises EtcdError.
 
         Concurrent calls share one round of heartbeats.
         """
@@ -136,7 +136,7 @@ class ReplicatedLog(Protocol):
     def member_id(self) -> int: ...
     @property
     def leader_id(self) -> int:
-        """0 while no leader is known."""
+        """Returns the leader's member ID, or 0 while no leader is known."""
 
     @property
     def term(self) -> int: ...

@@ -1,4 +1,4 @@
-"""All built-in kinds: the records of these modules."""
+"""The registry of built-in kinds, collected from the `Kind` declarations of the listed modules."""
 
 from importlib import import_module
 

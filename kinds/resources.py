@@ -104,7 +104,7 @@ def find(group: str, version: str, plural: str) -> ResourceInfo | None:
 
 
 def find_kind(group: str, version: str, kind: str) -> ResourceInfo | None:
-    """Also finds kinds that only occur as bodies of subresources, such as Scale."""
+    """Returns the built-in resource of a kind, or None. Includes kinds used only by subresources, such as Scale."""
     return _BY_KIND.get(GroupVersionKind(group, version, kind))
 
 

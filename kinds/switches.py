@@ -19,21 +19,21 @@ _CLUSTER_WIDE = ("ResourcePoolStatusRequest", "StorageVersion")
 
 
 def served(switches: Mapping[str, bool]) -> tuple[ResourceInfo, ...]:
-    """What is served with this --runtime-config."""
+    """Returns the built-in resources that are served with this --runtime-config."""
     if not switches:
         return RESOURCES
-    said = {name.removeprefix("api/"): is_on for name, is_on in switches.items()}
+    settings = {name.removeprefix("api/"): is_on for name, is_on in switches.items()}
 
     return tuple(
         info
         for by_default, listed in ((True, RESOURCES), (False, _unstable()))
         for info in listed
-        if next((said[name] for name in names(info) if name in said), by_default)
+        if next((settings[name] for name in names(info) if name in settings), by_default)
     )
 
 
 def names(info: ResourceInfo) -> tuple[str, ...]:
-    """How --runtime-config can name the resource, without `api/`. What it says of an earlier name counts more."""
+    """Returns the --runtime-config keys that match a resource, without `api/`, highest precedence first."""
     stage = next((one for one in _STAGES if one in info.version), "ga")
     return f"{info.api_version}/{info.plural}", info.api_version, stage, "all"
 

@@ -76,10 +76,10 @@ def _descriptions() -> dict[str, str]:
 
 @cache
 def _cell(line: str) -> Callable[[Obj, float], Any] | None:
-    _, kind, _, _, _, *said = line.split("|")
-    if not said:
+    _, kind, _, _, _, *cell_spec = line.split("|")
+    if not cell_spec:
         return None
-    path, _, text = said[0].partition("=")
+    path, _, text = cell_spec[0].partition("=")
     names, absent = path.lstrip("#~?'").split("."), text or _ABSENT.get(kind, "")
     with suppress(ValueError):  # a text without quotes is no JSON
         absent = json.loads(text)
@@ -111,7 +111,7 @@ def _at(value: Any, names: Sequence[str]) -> Any:
 
 
 def custom_columns(additional: Sequence[Obj] | None) -> list[Obj]:
-    """The `columnDefinitions` of a custom kind, from the `additionalPrinterColumns` of its definition."""
+    """Returns the `columnDefinitions` of a custom resource, from its CRD's `additionalPrinterColumns`."""
     found = [_definition(NAME)]
     for column in additional or CUSTOM:
         path = column.get("jsonPath") or ""
@@ -125,7 +125,7 @@ def custom_columns(additional: Sequence[Obj] | None) -> list[Obj]:
 
 
 def custom_row(additional: Sequence[Obj] | None, obj: Obj, now: float) -> list[Any]:
-    """The cells of one custom object; null if the path finds nothing or a value of the wrong type."""
+    """Returns the table cells of a custom resource; null where a JSONPath finds nothing or the wrong type."""
     return [cells.name(obj), *(_custom_cell(column, obj, now) for column in additional or CUSTOM)]
 
 

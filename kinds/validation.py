@@ -1,8 +1,8 @@
-"""What the server refuses in objects that decode well: the rules behind 422 answers, by kind.
+"""Validates decoded objects by the rules of their kind; errors become 422 responses.
 
-Objects are validated after defaults, admission and `writing.py`. First come the rules of `parts/field_rules.py`, which
-are data, then the kind's functions. Errors have upstream's reasons, paths and words, since clients show and match them;
-the object may be stored if there are none but `tolerated` ones.
+Validation runs after defaulting, admission and `writing.py`: first the declarative rules of `parts/field_rules.py`,
+then the kind's functions. Errors have upstream's reasons, paths and messages, since clients show and match them. The
+object may be stored if all errors are `tolerated`.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
     from apimachinery.resources import ResourceInfo
 
 
-#: What is known of the fields of a kind's objects: compiled at its first object.
+#: Declarative validators by kind, compiled on first use.
 _judges: dict[GroupVersionKind, TypeRules] = {}
 
 
 def validate_create(info: ResourceInfo, obj: Obj) -> list[FieldError]:
-    """Complaints about a new object."""
+    """Returns the validation errors of a new object."""
     rules = info.strategy.rules
     found = [*_new_metadata(info, rules, obj), *_fields(info, obj), *rules.create(obj)]
     if not found and not (rules.metadata and rules.prefix):
@@ -42,10 +42,10 @@ def validate_create(info: ResourceInfo, obj: Obj) -> list[FieldError]:
 def _fields(info: ResourceInfo, obj: Obj, old: Any = NEW) -> list[FieldError]:
     if info.custom is not None:
         return []
-    judge = _judges.get(info.gvk)
-    if judge is None:
-        judge = _judges[info.gvk] = TypeRules(type_of(*info.gvk), info.strategy.rules.parts)
-    return judge(obj, Path(), old)
+    validator = _judges.get(info.gvk)
+    if validator is None:
+        validator = _judges[info.gvk] = TypeRules(type_of(*info.gvk), info.strategy.rules.parts)
+    return validator(obj, Path(), old)
 
 
 def _new_metadata(info: ResourceInfo, rules: Rules, obj: Obj) -> Errors:
@@ -62,7 +62,7 @@ def _finalizers(rules: Rules, meta: Obj) -> Errors:
 
 
 def validate_update(info: ResourceInfo, obj: Obj, old: Obj) -> list[FieldError]:
-    """The errors of a new version of a stored object."""
+    """Returns the validation errors of an update to the stored object `old`."""
     rules = info.strategy.rules
     found = [*_changed_metadata(rules, obj, old), *_fields(info, obj, old)]
     if rules.meta_on_update:
@@ -82,7 +82,7 @@ def _changed_metadata(rules: Rules, obj: Obj, old: Obj) -> Errors:
 
 
 def validate_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, old: Obj) -> list[FieldError]:
-    """Complaints about a write through a subresource which stores its parent: `status`, `resize`, `finalize`, ..."""
+    """Returns the validation errors of a write to a subresource such as `status`, `resize` or `finalize`."""
     rules = info.strategy.rules
     if subresource == "status" and not rules.core_finalizers_in_status and obj["metadata"].get("finalizers"):
         rules = replace(rules, core_finalizers=False)

@@ -1,8 +1,8 @@
-"""What happens to every object when it is written, besides defaults, admission and validation: the server keeps its own
-metadata and the status, counts the generation, and does what the kind's record says.
+"""The generic create and update strategy: preserves server-owned metadata and status, increments the generation, and
+calls the kind's hooks.
 
-The steps of a write are: decode, defaults, mutating admission, `prepare_*` from here, validation, `finish`, store. The
-functions change the new object in place, and it may then share parts with the old one, so never change the old one.
+The steps of a write are: decode, defaulting, mutating admission, `prepare_*`, validation, `finish`, storage. These
+functions mutate the new object, which may then share parts with the old object, so never mutate the old one.
 """
 
 from __future__ import annotations
@@ -35,8 +35,10 @@ _fills: dict[GroupVersionKind, field_defaults.Fill | None] = {}
 
 
 def apply_defaults(info: ResourceInfo, obj: Obj) -> None:
-    """Fills in, in place, what an object leaves out. It runs on every write, after decoding and again after mutating
-    webhooks; and on reads only for objects that upstream's apiserver has stored.
+    """Applies defaults to an object in place.
+
+    Runs on every write, after decoding and again after mutating webhooks; on reads only for objects that upstream's
+    apiserver has stored.
     """
     if info.custom is None:
         if info.gvk not in _fills:
@@ -84,7 +86,7 @@ def prepare_update(info: ResourceInfo, obj: Obj, old: Obj, now: float = 0.0) -> 
 
 
 def prepare_subresource_update(info: ResourceInfo, subresource: str, obj: Obj, old: Obj, now: float = 0.0) -> None:
-    """The same for a write through a subresource that stores its parent, or through none ("")."""
+    """Reverts changes that a write to this subresource must not make; "" means the main resource."""
     if subresource == "status":
         _prepare_status_update(info, obj, old, timestamps.format(now))
     elif (change := info.strategy.through.get(subresource)) is not None:
@@ -169,7 +171,7 @@ def advice(info: ResourceInfo, obj: Obj, old: Obj | None = None) -> list[str]:
 
 
 def finish(info: ResourceInfo, obj: Obj, is_new: bool = False) -> None:
-    """Removes what was needed only for validation, and fills in what validation must not see."""
+    """Finalizes a validated object for storage: drops validation-only fields and applies post-validation defaults."""
     if info.strategy.finish is not None:
         info.strategy.finish(obj, is_new)
     if (stored := as_stored(info, obj)) is not obj:

@@ -67,7 +67,9 @@ def flags() -> FlagSet:
 
 
 def node_port_ranges(text: str) -> tuple[str, ...]:
-    """Raises ValueError. nft would ask DNS servers for other words, and refuse the rules of all Services."""
+    """Parses --nodeport-addresses into CIDRs or `primary`. Raises ValueError for anything else: nft would look it up in
+    DNS and reject the rules of all Services.
+    """
     ranges = tuple(one.strip() for one in text.split(",") if one.strip())
     return ranges if ranges == ("primary",) else tuple(str(ip_network(one, strict=False)) for one in ranges)
 
@@ -95,7 +97,7 @@ async def clean_up(values: Values) -> int:
 
 
 def networks_of(values: Values) -> list[Network]:
-    """One for each IP family, the main one first."""
+    """Returns the network configuration of each IP family, the primary family first."""
     return [
         Network(
             values["hostname-override"] or os.uname().nodename.lower(),
@@ -147,8 +149,8 @@ async def serve(values: Values, stop: asyncio.Event) -> int:
         await informers.synced()
         await service.run()
 
-    folder = values["http-proxy-dir"]
-    http = on_node(Path(folder), client, informers, clock, any(one.v6 for one in networks)) if folder else None
+    directory = values["http-proxy-dir"]
+    http = on_node(Path(directory), client, informers, clock, any(one.v6 for one in networks)) if directory else None
     parts: dict[str, Callable[[], Awaitable[None]]] = {"open connections": partial(conntrack.keep_settings, clock)}
     for network, service, policy in zip(networks, services, policies, strict=True):
         parts |= {

@@ -20,7 +20,9 @@ def urls(found: EndpointSlice) -> list[str]:
 
 
 class ApiServersFile:
-    """A handler of the informer for EndpointSlices. Raises OSError, so that the informer calls it again later."""
+    """An EndpointSlice event handler that writes the apiservers' URLs to a file. Raises OSError, so that the informer
+    retries.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path

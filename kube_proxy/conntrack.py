@@ -42,8 +42,8 @@ SETTINGS = {
 
 
 async def keep_settings(clock: Clock, folder: Path = Path("/proc/sys/net/netfilter")) -> None:
-    """Raises those that are lower. They appear with the first rules; in some containers they cannot change. Runs for
-    ever.
+    """Periodically raises conntrack sysctls that are below `SETTINGS`, until cancelled. They appear with the first
+    rules, and are read-only in some containers.
     """
     while True:
         for name, value in SETTINGS.items():
@@ -57,7 +57,7 @@ async def keep_settings(clock: Clock, folder: Path = Path("/proc/sys/net/netfilt
 
 
 def changed_fronts(old: Iterable[ServicePort], new: Iterable[ServicePort]) -> Fronts:
-    """The places that a change of the rules from `old` to `new` concerns."""
+    """Returns the UDP Service addresses affected by a change from `old` to `new`, each with its serving endpoints."""
     found: dict[Place, frozenset[Place] | None] = {
         front: frozenset() for service in old if service.protocol == "udp" for front in _fronts(service)
     }
@@ -76,7 +76,9 @@ def _fronts(service: ServicePort) -> Iterator[Place]:
 
 
 def forget(fronts: Fronts, v6: bool = False) -> int:
-    """Removes flows to these places that lead elsewhere; returns how many. 100,000 flows take a second. Logs errors."""
+    """Deletes UDP conntrack entries from these Service addresses to stale endpoints, and returns the count. Takes a
+    second per 100,000 flows. Logs errors.
+    """
     head = struct.pack("!BBH", socket.AF_INET6 if v6 else socket.AF_INET, 0, 0)
     only_udp = nested(_ORIGINAL, nested(_PORTS, attribute(_PROTOCOL, bytes([socket.IPPROTO_UDP]))))
     only_udp += nested(_FILTER, attribute(1, struct.pack("=I", 1 << 3)))  # older kernels ignore it

@@ -1,4 +1,4 @@
-"""Netlink's attributes, each with a number for its meaning, and lists from the kernel: libraries take long for them."""
+"""Encodes and decodes netlink messages, attributes and dumps; libraries are too slow at this. See netlink(7)."""
 
 import os
 import socket
@@ -14,7 +14,7 @@ Attributes = Mapping[int, bytes]
 
 
 def connect(protocol: int) -> socket.socket:
-    """To a part of the kernel, such as NETLINK_ROUTE."""
+    """Opens a netlink socket for a protocol such as NETLINK_ROUTE."""
     found = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, protocol)
     found.settimeout(30)
     return found
@@ -25,8 +25,10 @@ def message(kind: int, flags: int, body: bytes) -> bytes:
 
 
 def dump(kernel: socket.socket, kind: int, head: bytes, wanted: bytes = b"") -> Iterator[tuple[bytes, Attributes]]:
-    """The fixed part and the attributes of each entry. `head` is the fixed part of the question, `wanted` its
-    attributes. Take all answers before you use the connection for another question. Raises OSError.
+    """Sends a netlink dump request and yields each entry's fixed header and attributes.
+
+    `head` is the request's fixed header and `wanted` its attributes. Exhaust the iterator before reusing the socket.
+    Raises OSError.
     """
     kernel.send(message(kind, REQUEST | _DUMP, head + wanted))
     for answer, _, body in answers(kernel):
@@ -36,7 +38,9 @@ def dump(kernel: socket.socket, kind: int, head: bytes, wanted: bytes = b"") -> 
 
 
 def answers(kernel: socket.socket) -> Iterator[tuple[int, int, bytes]]:
-    """Type, number and body of each message. Raises OSError for an error; ERROR without one is a confirmation."""
+    """Yields type, sequence number and body of each netlink response. Raises OSError for an error; ERROR with code 0 is
+    an ACK.
+    """
     while True:
         data, offset = kernel.recv(1 << 16), 0
         while offset < len(data):
@@ -57,7 +61,7 @@ def attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 
 def parts(data: bytes) -> dict[int, bytes]:
-    """The attributes by number."""
+    """Parses netlink attributes into a dict by attribute type."""
     return dict(attributes(data))
 
 
@@ -84,12 +88,12 @@ def nested(kind: int, *parts: bytes) -> bytes:
 
 
 def value(kind: int, data: bytes) -> bytes:
-    """What a register or an element contains."""
+    """Encodes the value of an nftables register or set element as a netlink attribute."""
     return nested(kind, attribute(1, data))
 
 
 def verdict(kind: int, words: str) -> bytes:
-    """`accept`, `drop`, `jump CHAIN` or `goto CHAIN`."""
+    """Encodes an nftables verdict: `accept`, `drop`, `jump CHAIN` or `goto CHAIN`."""
     word, _, chain = words.partition(" ")
     code = attribute(1, struct.pack("!i", VERDICTS[word]))
     return nested(kind, nested(2, code, text(2, chain) if chain else b""))

@@ -16,7 +16,7 @@ SOCKET = "admin.sock"
 
 
 def http_proxy_pid(folder: Path) -> int:
-    """0 if no HAProxy runs for this folder."""
+    """Returns the PID of the HAProxy that uses this directory, or 0 if none is running."""
     with contextlib.suppress(OSError, ValueError):
         pid, began = (folder / HTTP_PROXY_PID).read_text().split()
         if birth(int(pid)) == began:

@@ -20,7 +20,10 @@ from kube_proxy.spans import span
 
 @dataclass(frozen=True)
 class Reserved:
-    """Use a new one for each round, since it remembers who listens. `usable` blocks for a few milliseconds."""
+    """The IPs and ports that a Service's external IPs may not take over.
+
+    Create an instance per sync, since it caches the listening sockets. `usable` blocks for a few milliseconds.
+    """
 
     #: The addresses that belong to Services and pods, as CIDRs.
     ranges: tuple[str, ...]
@@ -28,7 +31,7 @@ class Reserved:
     elsewhere: frozenset[str]
 
     def usable(self, port: ServicePort) -> ServicePort:
-        """The same port, only with the external addresses that it gets here."""
+        """Returns the Service port without its reserved external and load balancer IPs."""
         if not (port.external_ips or port.load_balancer_ips):
             return port
         free = (one for one in self._free(port.external_ips) if one not in self.elsewhere)

@@ -16,7 +16,9 @@ log = logging.getLogger(__name__)
 
 
 def proxy_health(is_healthy: Callable[[], bool], node_is_leaving: Callable[[], bool], clock: Clock) -> App:
-    """`/healthz` also fails while the node is being removed (KEP-3836); `/livez` does not."""
+    """Returns the app for kube-proxy's `/healthz` and `/livez`. Only `/healthz` also fails while the node is being
+    deleted (KEP-3836).
+    """
     updated = clock.now()
 
     def answer(path: str, _client: str) -> tuple[int, bytes, str]:
@@ -49,7 +51,7 @@ def proxy_metrics() -> App:
 
 
 class ServiceHealth:
-    """One small HTTP port for each Service that requests one."""
+    """Serves the healthCheckNodePort of each Service that has one."""
 
     def __init__(self, is_healthy: Callable[[], bool], address: str = "0.0.0.0") -> None:
         self._is_healthy = is_healthy
@@ -61,7 +63,7 @@ class ServiceHealth:
         self._local: dict[bool, dict[int, tuple[str, str, set[str]]]] = {}
 
     async def update(self, services: Iterable[ServicePort], v6: bool = False) -> None:
-        """`services` are all of this IP family."""
+        """Starts and stops health check listeners to match `services`, the full list for one IP family."""
         own: dict[int, tuple[str, str, set[str]]] = {}
         for service in services:
             if port := service.health_check_node_port:

@@ -27,14 +27,16 @@ _IFA_F_NODAD, _FOREVER = 0x02, 0xFFFFFFFF
 
 
 def wanted(services: Iterable[Service], node: str, v6: bool) -> frozenset[str]:
-    """The addresses of this family that this node answers for."""
+    """Returns the load balancer IPs of one family that are assigned to this node."""
     ours = (service for service in services if service.metadata.annotations.home == node)
     mark = ":" if v6 else "."  # some have a host name instead
     return frozenset(one.ip for service in ours for one in service.status.loadBalancer.ingress if mark in one.ip)
 
 
 class HeldAddresses:
-    """Our addresses of one family in the kernel. Calls block for a few milliseconds, since netlink is local."""
+    """Manages the load balancer IPs of one family on this node's interfaces. Calls block on netlink for a few
+    milliseconds.
+    """
 
     def __init__(self, v6: bool = False) -> None:
         self._family = socket.AF_INET6 if v6 else socket.AF_INET
@@ -43,7 +45,9 @@ class HeldAddresses:
         self._announced: set[str] = set()
 
     def reconcile(self, addresses: Collection[str]) -> None:
-        """Replaces the addresses that we hold by these. Errors are logged; the next call tries again."""
+        """Adds and removes IPs to match `addresses`, and announces them by ARP or NDP. Errors are logged; the next call
+        retries.
+        """
         from pyroute2 import IPRoute  # imported late: large
         from pyroute2.netlink.exceptions import NetlinkError
 
@@ -92,15 +96,15 @@ class HeldAddresses:
         """Tells the neighbours on each network that contains the address. Returns whether all were told: a device that
         fails does not keep the others from it.
         """
-        told = True
+        all_announced = True
         for link in self._links(kernel, address):
             name = link.get_attr("IFLA_IFNAME")
             try:
                 _tell(name, bytes.fromhex(link.get_attr("IFLA_ADDRESS").replace(":", "")), address)
             except OSError as error:
-                told = False
+                all_announced = False
                 log.warning("%s is not announced on %s yet: %s", address, name, error)
-        return told
+        return all_announced
 
 
 def _tell(device: str, hardware: bytes, address: str) -> None:

@@ -28,7 +28,7 @@ class NftError(Exception):
 
 class Nft:
     async def apply(self, transaction: str) -> None:
-        """Raises NftError if nothing was changed."""
+        """Applies a transaction with `nft -f`. Raises NftError on failure, in which case nothing has changed."""
         try:
             ended = await run_program(["nft", "-f", "-"], transaction.encode())
         except OSError as error:
@@ -37,7 +37,7 @@ class Nft:
             raise NftError("; ".join(ended.errors.decode("utf-8", "replace").splitlines()[:3]))
 
     async def has_table(self, family: str, name: str) -> bool:
-        """Raises NftError if that cannot be determined."""
+        """Returns whether an nftables table exists. Raises NftError if tables cannot be listed."""
         try:
             with connect(NETFILTER) as kernel:
                 found = dump(kernel, _GET_TABLES, struct.pack("!BBH", FAMILIES[family], 0, 0))
@@ -47,14 +47,14 @@ class Nft:
 
 
 def remembered(family: str, table: str, sets: Mapping[str, str]) -> Iterator[ElementChange]:
-    """The clients in those of these sets that the kernel has already, with the time that is left for each."""
+    """Yields the client IPs in the kernel's existing session affinity sets, each with its remaining timeout."""
     head = struct.pack("!BBH", FAMILIES[family], 0, 0)
     with connect(NETFILTER) as kernel:
         for name in (one for one, declaration in sets.items() if "timeout" in declaration):
             clients = {}
             with suppress(OSError):  # most often: the set is new
-                for _, answer in dump(kernel, ELEMENTS, head, text(1, table) + text(2, name)):
-                    for _, element in attributes(answer.get(3, b"")):
+                for _, response in dump(kernel, ELEMENTS, head, text(1, table) + text(2, name)):
+                    for _, element in attributes(response.get(3, b"")):
                         found = parts(element)
                         # The kernel refuses more than the set's own time.
                         seconds = max(1, int.from_bytes(found.get(_LEFT, b"")) // 1000)
@@ -69,6 +69,8 @@ Pending = tuple[TableChange, bool]
 
 
 class TableWriter:
+    """Writes the desired state of an nftables table to the kernel, incrementally where possible."""
+
     def __init__(self, kernel: Nft, network: Network, table: str, change_table: ChangeTable | None = None) -> None:
         """`change_table` is a quicker way for most changes."""
         self._kernel = kernel
@@ -79,13 +81,17 @@ class TableWriter:
         self.is_there = False
 
     def take(self, draft: Draft) -> Pending:
-        """What `write` has to tell the kernel. Blocks for a second if the draft is new and has 100,000 elements."""
+        """Returns the pending change for `write` and marks it as sent. Blocks for a second for a new table of 100,000
+        elements.
+        """
         change = draft.changes() if self.is_there else difference(Ruleset(), draft.rules)
         draft.sent()
         return change, not self.is_there
 
     async def write(self, pending: Pending) -> None:
-        """Raises NftError if nothing was changed; `take` then takes the whole table."""
+        """Applies a pending change. Raises NftError if nothing was applied; the next `take` then returns the whole
+        table.
+        """
         change, is_whole = pending
         if not change and not is_whole:
             return
@@ -105,7 +111,7 @@ class TableWriter:
         return self.is_there
 
     async def remove(self) -> None:
-        """Raises NftError if the table may still be there. The next draft replaces it then."""
+        """Deletes the table. Raises NftError if it may still exist; the next write then replaces it."""
         self.is_there = False
         if await self._kernel.has_table(self._network.family, self._table):
             await self._kernel.apply(transaction.remove(self._network, self._table))

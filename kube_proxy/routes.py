@@ -18,10 +18,10 @@ MAIN_TABLE = 254  # RT_TABLE_MAIN
 
 
 def wanted(nodes: Iterable[Node], own_name: str, cluster_cidr: str) -> tuple[dict[str, str], set[str]]:
-    """podCIDR -> gateway, for every other node that has both; and a sentence for each range that gets no route.
+    """Returns the routes to other nodes as {podCIDR: gateway}, and a warning for each rejected CIDR.
 
-    Whoever writes a Node could claim any range. So only parts of the cluster's range count, and of two that overlap,
-    ours or that of the older Node.
+    Anyone who can write a Node could claim any CIDR, so only subnets of the cluster CIDR count. On overlap, this node
+    wins, then the older Node.
     """
     v6 = ":" in cluster_cidr
     cluster, routes, taken, refused = span(cluster_cidr, v6), dict[str, str](), list[Span](), set[str]()
@@ -53,11 +53,13 @@ class RouteTable:
         self.troubles: set[str] = set()
 
     def reconcile(self, routes: Mapping[str, str], refused: Iterable[str] = ()) -> None:
-        """Replaces our routes by these. Errors are logged once when they begin, as is what was `refused` before."""
+        """Updates the kernel's pod routes to match `routes`. Errors and the warnings in `refused` are logged when they
+        first appear.
+        """
         from pyroute2 import IPRoute  # imported late: large, and not needed on a single node
         from pyroute2.netlink.exceptions import NetlinkError
 
-        troubles = set(refused)
+        errors = set(refused)
         try:
             with IPRoute() as kernel:
                 ours: dict[str, str] = {}
@@ -71,16 +73,16 @@ class RouteTable:
                 changes = [("del", {"dst": d}) for d in ours if d not in routes or d in others]
                 for d, gateway in routes.items():
                     if d in others:
-                        troubles.add(f"no route to the pods {d} by {gateway}: somebody else has one to them")
+                        errors.add(f"no route to the pods {d} by {gateway}: somebody else has one to them")
                     elif ours.get(d) != gateway:
                         changes.append(("replace" if d in ours else "add", {"dst": d, "gateway": gateway}))
                 for command, words in changes:
                     try:
                         kernel.route(command, proto=PROTOCOL, **words)
                     except (NetlinkError, OSError) as error:  # OSError: the gateway is no address
-                        troubles.add(f"cannot {command} the route to pods {' by '.join(words.values())}: {error}")
+                        errors.add(f"cannot {command} the route to pods {' by '.join(words.values())}: {error}")
         except (NetlinkError, OSError) as error:
-            troubles.add(f"the routes cannot be read: {error}")
-        for trouble in sorted(troubles - self.troubles):
-            log.warning("%s", trouble)
-        self.troubles = troubles
+            errors.add(f"the routes cannot be read: {error}")
+        for message in sorted(errors - self.troubles):
+            log.warning("%s", message)
+        self.troubles = errors

@@ -1,11 +1,11 @@
-"""Lets each pod of this node send only with its own addresses, which NetworkPolicies and the pod's neighbours believe.
+"""Stops this node's pods from spoofing source IP and MAC addresses, which NetworkPolicies and other pods trust.
 
-One end of a pod's network device is in the pods' bridge. The kubelet announces a pod before its containers start: then
-the other end still has the addresses that CNI gave it. The kernel's table remembers them while the proxy restarts. What
-devices without an entry send passes.
+One end of a pod's veth pair is on the pod bridge. The kubelet announces a pod before its containers start, while the
+other end still has the addresses from CNI. The nftables table keeps them across proxy restarts. Traffic from interfaces
+without an entry passes.
 
-Pods have link-local IPv6 addresses even where the cluster has none of this family. No policy can name those, so pods do
-not reach each other by them, but for the questions and answers by which IPv6 finds neighbours.
+Pods have link-local IPv6 addresses even in an IPv4 cluster. No policy can select those, so link-local traffic between
+pods is dropped, except for neighbour discovery.
 """
 
 import asyncio
@@ -53,7 +53,7 @@ BETWEEN = (f"iifname @{DEVICES} ether type ip6 drop",)
 
 
 def words(v6: bool) -> str:
-    """What makes the table. `v6`: the cluster's pods have IPv6 addresses."""
+    """Returns the nft script that creates the anti-spoofing table. `v6`: pods have IPv6 addresses."""
     lines = [f"add table {FAMILY} {TABLE}"]
     kinds = SETS | SETS_6 | {TARGETS: "{ typeof iifname . @th,64,128 ; }"} if v6 else SETS
     lines += [f"add set {FAMILY} {TABLE} {name} {kind}" for name, kind in kinds.items()]
@@ -87,7 +87,7 @@ class Senders:
         self._trouble = ""
 
     async def run(self, clock: Clock) -> None:
-        """Runs for ever, since others may remove the table, and pods end."""
+        """Resyncs periodically until cancelled, since pods exit and other software may delete the table."""
         while True:
             await self.look()
             await clock.sleep(LOOK_SECONDS)
@@ -115,11 +115,11 @@ class Senders:
             devices = dict(_devices(kernel, self._bridge))
             added: dict[str, set[str]] = {name: set() for name in self._sets}
             for name in devices.keys() - present[DEVICES]:
-                cards, addresses = _other_end(kernel, devices[name])
+                macs, addresses = _other_end(kernel, devices[name])
                 families = {"ip6" if ":" in one else "ip" for one in addresses if one[:4] != "fe80"}
                 if self._families <= families:  # otherwise CNI is not ready
                     added[DEVICES].add(name)
-                    added[CARDS] |= {f"{name} . {one}" for one in cards}
+                    added[CARDS] |= {f"{name} . {one}" for one in macs}
                     for one in addresses:
                         for kind in (ADDRESSES_6, TARGETS) if ":" in one else (ADDRESSES,):
                             added.get(kind, set()).add(f"{name} . {one}")
@@ -137,8 +137,8 @@ class Senders:
 def _elements(kernel: socket.socket, name: str) -> Iterator[str]:
     """A set's elements in nft's words. Raises FileNotFoundError if it is not there."""
     head = struct.pack("!BBH", FAMILIES[FAMILY], 0, 0)
-    for _, answer in dump(kernel, ELEMENTS, head, text(1, TABLE) + text(2, name)):
-        for _, element in attributes(answer.get(3, b"")):
+    for _, response in dump(kernel, ELEMENTS, head, text(1, TABLE) + text(2, name)):
+        for _, element in attributes(response.get(3, b"")):
             key = parts(parts(element)[1])[1]
             device, rest = key[:16].rstrip(b"\0").decode(), key[16:]
             if name == CARDS:
@@ -169,11 +169,11 @@ def _other_end(kernel: socket.socket, device: Attributes) -> tuple[list[str], li
     space, index = device[_NAMESPACE], device[_OTHER_END]
     links = dump(kernel, _GET_LINKS, bytes(16), attribute(_LINKS_OF, space))
     try:
-        cards = [link[_HARDWARE].hex(":") for head, link in links if head[4:8] == index]
+        macs = [link[_HARDWARE].hex(":") for head, link in links if head[4:8] == index]
         found = list(dump(kernel, _GET_ADDRESSES, bytes(8), attribute(_ADDRESSES_OF, space)))
     except OSError as error:
         if error.errno != errno.EINVAL:
             raise
         return [], []  # the pod has just ended, and its namespace with it
     # Only those of IPv4 have a second one, for the host itself.
-    return cards, [str(ip_address(one.get(_LOCAL) or one[_ADDRESS])) for head, one in found if head[4:8] == index]
+    return macs, [str(ip_address(one.get(_LOCAL) or one[_ADDRESS])) for head, one in found if head[4:8] == index]

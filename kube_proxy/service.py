@@ -81,13 +81,17 @@ class ServiceWatch:
             self.note(service.metadata.key)
 
     def take(self) -> list[Changed]:
-        """The Services that have changed since the last call; those gone first, since others may have their places."""
+        """Returns the Services changed since the last call. Deleted Services come first, since others may have reused
+        their IPs and ports.
+        """
         changed, self._changed = self._changed, set()
         found = [(name, self._services.get(name), self._slices.indexed(_OWNER, name)) for name in changed]
         return sorted(found, key=lambda one: (one[1] is not None, one[0]))
 
 
 class ProxyService:
+    """Syncs the nftables rules of one IP family with Services and EndpointSlices. Upstream: pkg/proxy/nftables."""
+
     def __init__(
         self,
         informers: Informers,
@@ -165,7 +169,7 @@ class ProxyService:
         self._on_range(old, new)
 
     async def run(self) -> None:
-        """Runs for ever; call it when the informers are synced."""
+        """Runs the sync loop until cancelled. The informers must have synced."""
         self._writer.is_there = False  # an earlier call may have ended anywhere
         self._dirty.set()
         next_look = self._clock.monotonic() + LOOK_SECONDS

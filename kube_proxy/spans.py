@@ -1,4 +1,4 @@
-"""Spans of addresses or ports, as pairs of numbers. Both ends belong to a span."""
+"""Inclusive intervals of IP addresses or ports, as pairs of integers."""
 
 import ipaddress
 from collections.abc import Iterable
@@ -7,7 +7,7 @@ Span = tuple[int, int]
 
 
 def joined(spans: Iterable[Span]) -> list[Span]:
-    """The same spans, sorted and without overlaps."""
+    """Sorts intervals and merges those that overlap or touch."""
     found: list[Span] = []
     for first, last in sorted(spans):
         if found and first <= found[-1][1] + 1:
@@ -27,7 +27,9 @@ def without(span: Span, exceptions: Iterable[Span]) -> list[Span]:
 
 
 def span(cidr: str, v6: bool) -> Span | None:
-    """None for a CIDR of the other family, and for one that only older apiservers have accepted."""
+    """Returns a CIDR's first and last IP as integers. None for the other IP family, or an invalid CIDR that only older
+    apiservers accepted.
+    """
     try:
         network = ipaddress.ip_network(cidr, strict=False)
     except ValueError:

@@ -23,7 +23,7 @@ class ServiceSpec(views.ServiceSpec, frozen=True):
 
 
 class ServiceNotes(Struct, frozen=True):
-    """The only annotation that matters here; others can be large."""
+    """The only Service annotation that the proxy decodes; others can be large."""
 
     home: str = field(default="", name=HOME)
 

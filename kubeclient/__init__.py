@@ -1,6 +1,7 @@
-"""How services use an apiserver: REST client, informer, work queue, controllers, leader election.
+"""The components' client library, like client-go: REST client, informers, work queue, controller runtime, leader
+election.
 
-`informer.py` keeps a copy of a collection, `runner.py` is every controller's loop, `etcd3.py` is for the store.
+`informer.py` caches a collection, `runner.py` is the reconcile loop, and `etcd3.py` is the datastore client.
 """
 
 import component_base  # noqa: F401 - before httpx, whose command line it keeps out

@@ -45,7 +45,7 @@ class Catalog:
 
 
 def catalog(found: Iterable[dict[str, Any]]) -> Catalog:
-    """From discovery documents. Groups whose own server is down are left out."""
+    """Builds a REST mapper from discovery documents, omitting groups whose aggregated apiserver is down."""
     types: list[Resource] = []
     served: list[str] = []
     for document in found:

@@ -20,7 +20,7 @@ SERVER = "kubelet-server-current.pem"
 
 
 def read(path: Path, now: float) -> KeyPair | None:
-    """None if the file is missing, or its certificate has expired or is not valid."""
+    """Loads a certificate and key from a PEM file. Returns None if it is missing, invalid or expired."""
     try:
         content = path.read_bytes()
         until = end(content)
@@ -41,7 +41,9 @@ def end(certificate: bytes) -> float:
 
 
 def renewal_time(pair: KeyPair, rng: Rng) -> float:
-    """After 70 to 90 per cent of its life; random, so that a cluster's nodes do not all renew at once."""
+    """Returns when to rotate a certificate: at a random 70 to 90 % of its lifetime, so that nodes do not all renew at
+    once.
+    """
     certificate = x509.load_pem_x509_certificate(pair.certificate)
     begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
     return begin + (end - begin) * (0.7 + 0.2 * rng.random())
@@ -68,7 +70,7 @@ def write_kubeconfig(path: Path, bootstrap: KubeConfig, pem: Path, cert_dir: Pat
 
 
 def self_signed(node: str, ips: Sequence[str], clock: Clock) -> KeyPair:
-    """For the kubelet's API if nobody has issued a certificate: clients cannot verify it, as in upstream."""
+    """Generates a fallback serving certificate for the kubelet. As upstream, clients cannot verify it."""
     stamp = int(clock.now())
     authority = CertificateAuthority.create(f"{node}-ca@{stamp}", days=365, clock=clock)
     pair = authority.issue(f"{node}@{stamp}", dns=[node], ips=list(ips), usages=Usage.SERVER, days=365)

@@ -58,7 +58,9 @@ def signing_request(wish: CertificateSubject, key: ec.EllipticCurvePrivateKey) -
 
 
 async def obtain(api: Requests, clock: Clock, wish: CertificateSubject, patience: float = WAIT_SECONDS) -> KeyPair:
-    """A new key and the certificate for it. Raises RequestRefused, StatusError, or a transport error."""
+    """Generates a key, submits a CSR and waits for the certificate. Raises `RequestRefused`, StatusError or a transport
+    error.
+    """
     key = ec.generate_private_key(ec.SECP256R1())
     body = {
         "apiVersion": "certificates.k8s.io/v1",

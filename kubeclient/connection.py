@@ -31,7 +31,9 @@ KEEPALIVE = (
 
 
 class HttpConnection(asyncio.Protocol):
-    """Call `ask`, then `head`, then `body`, or `chunk` until it returns b"". Then the next request may follow."""
+    """A keep-alive HTTP/1.1 client connection. For each request call `ask`, `head`, and then `body`, or `chunk` until
+    it returns b"".
+    """
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, lost: "Callable[[HttpConnection], None]", idle_seconds: float
@@ -113,7 +115,7 @@ class HttpConnection(asyncio.Protocol):
             self._transport.abort() if self.busy else self._transport.close()
 
     async def rest(self, seconds: float) -> None:
-        """If all data were taken, reads nothing for so many seconds; what arrives meanwhile is read at once then."""
+        """Pauses reading for `seconds` if nothing is buffered, so that incoming data is read in one batch."""
         if self._chunks or self._complete or self._transport is None or self._transport.is_closing():
             return
         if not self._paused:

@@ -36,7 +36,7 @@ _plain = re.compile(f"[A-Za-z0-9{re.escape(_SAFE)}]*").fullmatch
 
 
 class Reply(Protocol):
-    """An answer whose headers have arrived. Call `close` after reading the body, or if you do not need it."""
+    """An HTTP response whose headers have arrived. Always call `close`, whether or not the body is read."""
 
     status: int
 
@@ -61,7 +61,9 @@ class Wire(Protocol):
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
     ) -> Reply:
-        """Fails if the server is silent for `patience` seconds at any time (None: never)."""
+        """Sends a request and returns once the response headers arrive. `patience` is the read timeout in seconds; None
+        disables it.
+        """
 
     async def close(self) -> None: ...
 
@@ -75,7 +77,9 @@ def target(path: str, params: Sequence[tuple[str, str]]) -> str:
 
 
 class Connections:
-    """The connections to one server. Those with HTTP/1.1 carry one request at a time; the last used comes next."""
+    """The connection pool for one server. HTTP/1.1 connections carry one request at a time and are reused in LIFO
+    order.
+    """
 
     def __init__(
         self,
@@ -209,12 +213,12 @@ class Connections:
             connection.close()
 
     async def knock(self) -> None:
-        """Returns when the server's host has accepted a connection, as a busy one does at once. Raises OSError."""
+        """Probes the server with a TCP connect, which even a busy host accepts at once. Raises OSError."""
         made, _ = await asyncio.get_running_loop().create_connection(asyncio.Protocol, self._host, self._port)
         made.abort()
 
     async def close(self) -> None:
-        """Closes all connections, also under answers that are still being read, and ends attempts to connect."""
+        """Closes all connections, including those with responses in flight, and aborts connection attempts."""
         self._closed = True
         self._idle.clear()
         for limit in self._connecting:

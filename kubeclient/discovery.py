@@ -60,15 +60,15 @@ class Resource:
 
 async def documents(client: RestClient) -> list[dict[str, Any]]:
     """An APIGroupDiscoveryList of the core group, and one of all others. Raises StatusError."""
-    answers = await asyncio.gather(*(client.get_bytes(root, accept=AGGREGATED) for root in ("/api", "/apis")))
-    return [json.loads(answer) for answer in answers]
+    responses = await asyncio.gather(*(client.get_bytes(root, accept=AGGREGATED) for root in ("/api", "/apis")))
+    return [json.loads(response) for response in responses]
 
 
 async def resources(client: RestClient, stale: set[str] | None = None, all_versions: bool = False) -> list[Resource]:
-    """Each in its group's preferred version, or in all of them, the preferred one first.
+    """Returns the server's API resources in their preferred version, or with `all_versions` in all, preferred first.
 
-    Raises StatusError if discovery fails as a whole. If a group's own server is down, the list has what it served
-    before, or nothing, and `stale` gets the group's path, such as /apis/metrics.k8s.io/v1beta1.
+    Raises StatusError if discovery fails entirely. If an aggregated apiserver is down, the list has what it last
+    served, or nothing, and its path (such as /apis/metrics.k8s.io/v1beta1) is added to `stale`.
     """
     found: list[Resource] = []
     for document in await documents(client):
@@ -116,7 +116,9 @@ class Kinds:
         self._known: dict[tuple[str, str], list[Resource]] = {}
 
     async def find(self, group: str, kind: str, anew: bool = False) -> list[Resource]:
-        """Usually one. `anew`: something may have changed. Raises LookupError, or the client's errors."""
+        """Returns the resources of a group and kind, usually one. `anew` refreshes the cache. Raises LookupError or the
+        client's errors.
+        """
         if anew or (group, kind) not in self._known:
             self._known = {}
             for one in await resources(self._client):

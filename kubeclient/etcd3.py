@@ -43,7 +43,9 @@ T = TypeVar("T")
 
 
 class RangeResult(msgspec.Struct, frozen=True):
-    """`count` is the number of keys in the range, regardless of `limit`; `revision` is the store's at that time."""
+    """The result of an etcd Range request. `count` ignores `limit`; `revision` is the datastore's revision at that
+    time.
+    """
 
     kvs: list[KeyValue]
     count: int
@@ -52,7 +54,7 @@ class RangeResult(msgspec.Struct, frozen=True):
 
 
 class Member(msgspec.Struct, frozen=True):
-    """`name` and `client_urls` are empty until it has started for the first time."""
+    """An etcd cluster member. `name` and `client_urls` are empty until its first start."""
 
     id: int
     name: str
@@ -62,9 +64,10 @@ class Member(msgspec.Struct, frozen=True):
 
 
 class EtcdClient:
-    """One client per process is enough: all calls and watches share one connection per endpoint.
+    """An etcd v3 client with failover. Calls and watches share a connection per endpoint, so one client per process is
+    enough.
 
-    `endpoints` are URLs or `host:port`; `tls` applies to all of them. `timeout`: seconds for each attempt of a call.
+    `endpoints` are URLs or `host:port`; `tls` applies to all. `timeout` is in seconds per attempt.
     """
 
     def __init__(
@@ -102,9 +105,9 @@ class EtcdClient:
         return RangeResult([key_value(kv) for kv in found.kvs], found.count, found.more, found.header.revision)
 
     async def put(self, key: bytes, value: bytes, lease: int = 0) -> int:
-        """Returns the write's revision."""
-        answer = await self._call(_KV, "Put", rpc_pb2.PutRequest(key=key, value=value, lease=lease))
-        return int(answer.header.revision)
+        """Writes a key and returns the new revision."""
+        response = await self._call(_KV, "Put", rpc_pb2.PutRequest(key=key, value=value, lease=lease))
+        return int(response.header.revision)
 
     async def swap(self, key: bytes, value: bytes | None, expected: int, lease: int = 0) -> int:
         """Writes `value` (None: deletes the key) if the key was last written at `expected`; 0: it must not exist.
@@ -149,7 +152,7 @@ class EtcdClient:
     # -- Leases
 
     async def lease_grant(self, ttl: int) -> int:
-        """The new lease's id."""
+        """Creates a lease with a TTL in seconds and returns its ID."""
         return int((await self._call(_LEASE, "LeaseGrant", rpc_pb2.LeaseGrantRequest(TTL=ttl))).ID)
 
     async def lease_keepalive(self, lease_id: int) -> int:
@@ -159,10 +162,10 @@ class EtcdClient:
             async def requests() -> AsyncIterator[rpc_pb2.LeaseId]:
                 yield rpc_pb2.LeaseId(ID=lease_id)
 
-            answers = channel.stream(_LEASE, "LeaseKeepAlive", requests(), timeout=self._timeout)
+            responses = channel.stream(_LEASE, "LeaseKeepAlive", requests(), timeout=self._timeout)
             ttl = 0
-            async for answer in answers:
-                ttl = answer.TTL
+            async for response in responses:
+                ttl = response.TTL
             return ttl
 
         return await self._attempt(renew, repeatable=True)
@@ -177,7 +180,7 @@ class EtcdClient:
         return await self._call(_MAINTENANCE, "Status", rpc_pb2.Empty(), repeatable=True)
 
     async def accept_writes(self) -> None:
-        """Ends the alarm of a store that was full. The next write that does not fit raises it again."""
+        """Disarms etcd's NOSPACE alarm. The next write over the quota raises it again."""
         request = rpc_pb2.AlarmRequest(action=rpc_pb2.AlarmRequest.GET, alarm=rpc_pb2.NOSPACE)
         for alarm in (await self._call(_MAINTENANCE, "Alarm", request, repeatable=True)).alarms:
             end = rpc_pb2.AlarmRequest(
@@ -191,10 +194,10 @@ class EtcdClient:
         `timeout` is for all of it, in seconds.
         """
         channel = await self._endpoints.settled()
-        answers = channel.stream(_MAINTENANCE, "Snapshot", rpc_pb2.Empty(), timeout=timeout)
-        async with contextlib.aclosing(answers):
-            async for answer in answers:
-                yield answer.blob
+        responses = channel.stream(_MAINTENANCE, "Snapshot", rpc_pb2.Empty(), timeout=timeout)
+        async with contextlib.aclosing(responses):
+            async for response in responses:
+                yield response.blob
 
     # Members
 
@@ -219,10 +222,7 @@ class EtcdClient:
         await self._call(_CLUSTER, "MemberRemove", rpc_pb2.MemberId(ID=member_id))
 
     async def learn_members(self) -> None:
-        """From now on the client may go on at any voting member, not only at those of `endpoints`.
-
-        Only for stores whose clients can reach all members.
-        """
+        """Adds all voting members as failover endpoints. Use it only if the client can reach every member."""
         await self._endpoints.learn([one.client_urls for one in await self.members() if not one.is_learner])
 
     # -- Endpoints

@@ -1,10 +1,10 @@
-"""The members of the store that a client knows, and the one that it uses.
+"""Endpoint selection and failover for the etcd client.
 
-When that one fails, the client asks all members at the same time for a leader, and uses the first that has one. So it
-never waits for a host that is lost, and it keeps a member that was without a leader only for a moment.
+When the current member fails, the client probes all members in parallel and uses the first that has a leader. So it
+never waits for a dead host, and keeps a member that was only briefly leaderless.
 
-A member on this host is the best, since it only fails together with the client. The client returns to it when it is
-well again. If it soon has to leave, it stays away for longer each time: a member whose disk hangs still has a leader.
+A local member is preferred, since it only fails together with the client. The client fails back once it is healthy,
+with growing backoff if it soon fails again: a member whose disk hangs still has a leader.
 """
 
 import asyncio
@@ -44,7 +44,7 @@ def target_of(endpoint: str) -> str:
 
 
 class Endpoints:
-    """`moved` is called after each change of `present`."""
+    """The known etcd endpoints and the active one, `present`. `moved` is called after each switch."""
 
     def __init__(
         self, endpoints: Sequence[str], tls: ClientTls | None, clock: Clock, moved: Callable[[], None]
@@ -79,7 +79,7 @@ class Endpoints:
             await channel.close()
 
     async def learn(self, members: Sequence[Sequence[str]]) -> None:
-        """Also uses these members, by their URLs, from now on. They replace those of the previous call."""
+        """Replaces the discovered endpoints with these members' client URLs."""
         is_single = len(members) == 1 and self.present is self._home  # and needs no second name
         urls = () if is_single else itertools.chain.from_iterable(members)
         earlier = self._learned
@@ -102,7 +102,9 @@ class Endpoints:
         return not self.all or self._clock.monotonic() < self._alone_until
 
     async def settled(self) -> Http2Channel:
-        """The member to use, after the search for it, unless an earlier search was in vain a moment ago."""
+        """Returns the active member's channel. Waits for a failover in progress, unless a recent one
+        found no member.
+        """
         if self.search is not None and not self.is_alone:
             await asyncio.wait([self.search])
         return self.present

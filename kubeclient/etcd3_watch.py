@@ -60,7 +60,7 @@ def _after(last: KeyValue, events: list[KeyValue]) -> list[KeyValue]:
 
 
 class Watch:
-    """The keys in [key, range_end), from `start_revision` on; 0: from the moment in which the store begins it."""
+    """A resumable etcd watch of [key, range_end) from `start_revision`; 0 starts when the server creates the watch."""
 
     def __init__(self, endpoints: Endpoints, clock: Clock, key: bytes, range_end: bytes, start_revision: int) -> None:
         self._endpoints = endpoints
@@ -107,7 +107,7 @@ class Watch:
         raise RpcError(Code.CANCELLED, "the client is closed")
 
     def move(self) -> None:
-        """Leaves a member that the client no longer uses: it may hang, and would then never end the stream."""
+        """Cancels the stream after a failover: the old member may hang and never close it."""
         if self._channel is not self._endpoints.present:
             self._channel.stop_connecting()
             if self._stream is not None:

@@ -34,7 +34,7 @@ class SeriesRecorder(events.EventRecorder):
     def event(
         self, reference: Obj, type: str, reason: str, message: str, action: str = "", related: Obj | None = None
     ) -> None:
-        """`action` is what was tried, and `related` a second object that it was about."""
+        """Records an event or extends its series. `action` is what was attempted; `related` is a secondary object."""
         now, action = self._clock.now(), action or reason
         key = events.digest((type, action, reason, *map(str, reference.values()), str(related)))
         found = self._series.get(key)

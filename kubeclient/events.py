@@ -101,10 +101,8 @@ class Correlator:
         return body | {"count": seen.count, "eventTime": None}, seen
 
     def forget(self, now: float) -> bool:
-        """Drops what no longer changes any decision. How often an event was seen stays, as upstream's counts do, but is
-        packed if there has been no event for a minute.
-
-        Returns whether there will be more to do.
+        """Evicts expired cache entries and returns whether more remain to clean up. Event counts stay, as upstream, but
+        are packed after a minute without events.
         """
         while self._similar and now - next(iter(self._similar.values())).last > SIMILAR_SECONDS:
             self._similar.popitem(last=False)
@@ -130,7 +128,9 @@ class Correlator:
 
 
 class EventRecorder:
-    """`event` never blocks and never raises. An event that cannot be written within two minutes is dropped."""
+    """Records Events asynchronously: `event` never blocks or raises. An Event that cannot be written within two minutes
+    is dropped.
+    """
 
     def __init__(self, client: RestClient, component: str, host: str, clock: Clock) -> None:
         self._client = client
@@ -141,7 +141,7 @@ class EventRecorder:
         self._troubles = Troubles(f"events of {component}")
 
     def event(self, reference: Obj, type: str, reason: str, message: str) -> None:
-        """`reference` is an ObjectReference: kind, namespace, name, uid, apiVersion, fieldPath."""
+        """Queues an Event about `reference`, an ObjectReference (kind, namespace, name, uid, apiVersion, fieldPath)."""
         found = self._correlator.correlate(reference, type, reason, message, self._clock.now())
         if found is not None:
             self._put(*found)
@@ -154,7 +154,7 @@ class EventRecorder:
             log.warning("event %s of %s is dropped: %d wait to be written", body["reason"], about, MAX_QUEUED)
 
     async def run(self) -> None:
-        """Writes for ever; run it as a background task of the service."""
+        """Writes queued Events until cancelled; run it as a background task."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._write_all())
             group.create_task(self._forget())
@@ -216,7 +216,7 @@ class EventRecorder:
 
 
 def event_body(seen: Seen, reference: Obj, type: str, reason: str, message: str, component: str, instance: str) -> Obj:
-    """What both kinds of events have. The last two arguments say who reports it."""
+    """Returns the Event fields common to both recorders. `component` and `instance` identify the reporter."""
     return {
         "apiVersion": "v1",
         "kind": "Event",
@@ -247,10 +247,8 @@ def reference_to(api_version: str, kind: str, metadata: object) -> Obj:
 
 
 def event_name(about: str, now: float) -> str:
-    """`about` is the name of the object.
-
-    If it is too long, or has characters that an Event's name cannot have (such as the colons of an IPv6 address), the
-    name is a UUID, as in upstream.
+    """Generates an Event name from the involved object's name and the time. As upstream, falls back to a UUID if that
+    is too long or has invalid characters, such as IPv6 colons.
     """
     name = f"{about}.{int(now * 1e9):x}"
     return uuid4() if names.dns1123_subdomain(name) else name

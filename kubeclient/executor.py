@@ -47,11 +47,11 @@ class Executor:
         self._doubts: dict[Hashable, tuple[float, set[tuple[str, str]]]] = {}
 
     def too_early(self, key: Hashable) -> float:
-        """Seconds until `caught_up` can tell what was written for this key."""
+        """Returns the seconds to wait before `caught_up` can tell whether a create with a lost response succeeded."""
         return max(self._doubts[key][0] - self._clock.monotonic(), 0.0) if key in self._doubts else 0.0
 
     async def caught_up(self, key: Hashable) -> None:
-        """Returns when the caches show all writes for this key, or PATIENCE is over. Raises `failures()`."""
+        """Waits until the informer caches show all writes for this key, at most `PATIENCE`. Raises `failures()`."""
         if key in self._doubts:
             for path, labels in self._doubts[key][1]:
                 with tolerate(400, 403, 404):  # asking again would hold up this key for ever
@@ -68,9 +68,10 @@ class Executor:
             log.warning("the caches of %s do not show what was written for %s", behind, key)
 
     async def execute(self, key: Hashable, plan: Plan) -> None:
-        """Raises the first StatusError; if it is about an object in `plan.apart`, only after the others were tried.
+        """Sends the API writes of a reconcile plan.
 
-        What was written stays, and the next plan waits until the caches show it.
+        Raises the first StatusError; for objects in `plan.apart`, only after the others were tried. Completed writes
+        stay, and the next reconcile waits until the caches show them.
         """
         # Not every key comes again. Each plan adds at most one, so looking at two is enough.
         for other in list(islice(self._unseen, 2)):
@@ -78,19 +79,19 @@ class Executor:
             if not all(seen() for _, seen in waits):
                 self._unseen[other] = waits
         await self._in_order(key, plan.batches)
-        refusals: list[StatusError] = []
+        rejections: list[StatusError] = []
         for part in _slices(plan.apart):
             results = await asyncio.gather(*(self._in_order(key, one) for one in part), return_exceptions=True)
             for result in results:
                 if isinstance(result, StatusError):
-                    refusals.append(result)
+                    rejections.append(result)
                 elif result is not None:  # the connection has failed, so the others would fail, too
                     raise result
-            if refusals and plan.stops:
+            if rejections and plan.stops:
                 break
-        if refusals:
+        if rejections:
             # The runner gives up a key whose namespace is being deleted, but here that is only one object of many.
-            raise next((one for one in refusals if not is_namespace_ending(one)), refusals[0])
+            raise next((one for one in rejections if not is_namespace_ending(one)), rejections[0])
 
     async def _in_order(self, key: Hashable, batches: Batches) -> None:
         for batch in batches:
@@ -130,8 +131,8 @@ class Executor:
                     if above.get("uid") != action.under[1] or above.get("deletionTimestamp"):
                         return ""
                 with tolerate(*(["NotFound"] if action.gone_is_fine else [])):
-                    answer = await self._client.patch(action.path, action.body, action.content_type)
-                    self._expect_version(key, action.path, answer)
+                    response = await self._client.patch(action.path, action.body, action.content_type)
+                    self._expect_version(key, action.path, response)
             case Delete():
                 options: Obj = {"kind": "DeleteOptions", "apiVersion": "v1", "propagationPolicy": action.propagation}
                 conditions = {"uid": action.uid, "resourceVersion": action.resource_version}
@@ -147,7 +148,7 @@ class Executor:
 
     async def _create(self, key: Hashable, action: Create) -> str:
         try:
-            made = await self._client.create(action.path, action.body)
+            created = await self._client.create(action.path, action.body)
         except failures() as error:
             metadata = action.body["metadata"]
             if not metadata.get("name") and not (isinstance(error, StatusError) and error.code < 500):
@@ -155,8 +156,8 @@ class Executor:
                 _, places = self._doubts.get(key, (0.0, set()))
                 self._doubts[key] = self._clock.monotonic() + DOUBT_SECONDS, places | {(action.path, labels)}
             raise
-        self._expect_version(key, action.path, made)
-        return str(made["metadata"]["name"])
+        self._expect_version(key, action.path, created)
+        return str(created["metadata"]["name"])
 
     def _expect_version(self, key: Hashable, path: str, answer: dict[str, Any]) -> None:
         metadata = answer.get("metadata") or {}

@@ -17,7 +17,9 @@ def failures(*others: type[Exception]) -> tuple[type[Exception], ...]:
 
 
 class SuppressFailures(AbstractContextManager["SuppressFailures"]):
-    """`contextlib.suppress` would ask for them too early, and let the first error of httpx through."""
+    """Suppresses API request errors. `contextlib.suppress` would list their types before httpx is imported, and miss
+    its first error.
+    """
 
     def __exit__(self, kind: object, error: object, trace: object) -> bool:
         return isinstance(error, failures())

@@ -13,7 +13,7 @@ _LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=IDLE_CONN
 
 
 def through_proxy(config: KubeConfig, tls: ssl.SSLContext | None) -> "HttpxWire":
-    """Raises KubeConfigError if the proxy cannot be used."""
+    """Returns a transport that uses the kubeconfig's HTTP proxy. Raises KubeConfigError if the proxy cannot be used."""
     if config.tls_server_name:  # behind a proxy, httpx expects the URL's name in the certificate
         raise KubeConfigError(f"{config.server}: tls-server-name does not work together with a proxy")
     try:

@@ -87,6 +87,8 @@ class Source(Protocol):
 
 
 class Informer(Generic[V]):
+    """A list-and-watch cache of one resource, with indexes and event handlers."""
+
     def __init__(
         self,
         client: Source,
@@ -136,15 +138,15 @@ class Informer(Generic[V]):
     # -- Called by readers
 
     def get(self, key: str) -> V | None:
-        """`key` is `namespace/name`, or `name` for cluster-scoped objects."""
+        """Returns a cached object, or None. `key` is `namespace/name`, or `name` if cluster-scoped."""
         return self._objects.get(key)
 
     def __len__(self) -> int:
         return len(self._objects)
 
     def is_behind(self, version: str) -> bool:
-        """Whether this copy is older than an object of any kind with this resourceVersion (KEP-5504). Then what that
-        object refers to may exist without being here, and nothing may be deleted for want of it.
+        """Returns whether the cache is older than a resourceVersion of any kind (KEP-5504). If so, a referenced object
+        may exist without being cached, and nothing may be deleted because it is missing.
         """
         return self.revision < int(version or 0)
 
@@ -155,7 +157,9 @@ class Informer(Generic[V]):
         return list(self._objects.values())
 
     def in_namespace(self, namespace: str) -> list[V]:
-        """The first call builds an index, which most informers never need."""
+        """Returns the cached objects of a namespace. The first call builds the index, which most informers
+        never need.
+        """
         if _NAMESPACE not in self._indexes:
             self.add_index(_NAMESPACE, lambda value: (value.metadata.namespace,))  # type: ignore[attr-defined]
         return self.indexed(_NAMESPACE, namespace)
@@ -171,7 +175,9 @@ class Informer(Generic[V]):
     def selecting(
         self, namespace: str, labels: Mapping[str, str], exact: ExactLabels = lambda one: one.spec.selector or None
     ) -> list[V]:
-        """The objects of a namespace, by default Services, whose `exact` labels are all among these."""
+        """Returns the objects in a namespace whose selector matches `labels`. `exact` extracts an object's required
+        labels; by default a Service's selector.
+        """
 
         def place(one: Any) -> list[str]:  # such a pod has every label of the selector, so any one will do to find it
             own, home = exact(one), one.metadata.namespace
@@ -186,7 +192,7 @@ class Informer(Generic[V]):
         return list(found.values()) if found else []
 
     def add_index(self, name: str, function: Index[V]) -> None:
-        """Adding an index of the same name again does nothing, since several readers share an informer."""
+        """Adds an index. A duplicate name is ignored, since several consumers share an informer."""
         if name in self._index_functions:
             return
         self._index_functions[name] = function
@@ -196,7 +202,7 @@ class Informer(Generic[V]):
                 self._indexes[name].setdefault(at, {})[key] = value
 
     def add_handler(self, handler: Handler[V]) -> None:
-        """Calls the handler at once for all present objects, as new ones."""
+        """Registers an event handler and immediately replays all cached objects to it as adds."""
         self._handlers.append(handler)
         for key, value in self.items():
             self._call(len(self._handlers) - 1, key, None, value)
@@ -253,7 +259,7 @@ class Informer(Generic[V]):
     # -- The loop
 
     async def run(self) -> None:
-        """Runs for ever."""
+        """Lists and watches until cancelled, retrying with backoff."""
         delay, is_short = FIRST_DELAY, True
         while True:
             try:
@@ -321,7 +327,7 @@ class Informer(Generic[V]):
         if resumes:
             params |= {"resourceVersionMatch": "NotOlderThan", "limit": "1"}
         try:
-            answer = _list(await self._client.get_bytes(self.path, params, self._list_type))
+            response = _list(await self._client.get_bytes(self.path, params, self._list_type))
         except StatusError as error:
             if any(cause.get("reason") == "ResourceVersionTooLarge" for cause in error.causes):
                 raise Expired from error  # the store was restored from a backup and is now older than the copy
@@ -330,7 +336,7 @@ class Informer(Generic[V]):
             return
         present, changed = set(), []
         # Copies, or a view with a raw field, such as a template, would keep the whole answer alive.
-        for number, raw in enumerate(map(bytes, answer.items or ()), 1):
+        for number, raw in enumerate(map(bytes, response.items or ()), 1):
             present.add(key := _key(_head(raw).metadata if self.synced.is_set() else self._put(raw)))
             if self.synced.is_set() and not self._has(key, raw):
                 changed.append(raw)
@@ -340,7 +346,7 @@ class Informer(Generic[V]):
             self._put(raw)
         for key in [key for key in self._objects if key not in present]:
             self._remove(key)
-        self._since, self.revision = answer.metadata.resourceVersion, 0  # that of a restored store may be lower
+        self._since, self.revision = response.metadata.resourceVersion, 0  # that of a restored store may be lower
         self._advance(self._since)
         self.synced.set()
 
@@ -486,7 +492,9 @@ class Informers:
         self.collected: dict[str, Informer[Any]] = {}
 
     def of(self, path: str, view: type[V], name: str = "", params: Mapping[str, str] | None = None) -> Informer[V]:
-        """All callers must pass the same view and query for a path. With `name`, only objects of this name are sent."""
+        """Returns the shared informer for a collection, creating it if needed. All callers must pass the same view and
+        query for a path. `name` restricts it to objects of that name.
+        """
         found = self._known.get((path, name))
         if found is None:
             params = {"fieldSelector": f"metadata.name={name}"} if name else params
@@ -496,11 +504,13 @@ class Informers:
         return found
 
     def at(self, path: str, name: str = "") -> Informer[Any] | None:
-        """The informer that gets the object `name` of a collection, or all objects."""
+        """Returns the existing informer that covers the collection or its object `name`, or None."""
         return self._known.get((path, ""), self._known.get((path, name)))  # no `or`: without objects it is false
 
     def complain(self, callback: Callable[[str], None], key: str) -> None:
-        """Records an event on the object whose `key` one of the informers gives to `callback`."""
+        """Records an UnexpectedError event on the object `key` of each informer that has `callback` as a
+        key handler.
+        """
         for informer in self._known.values():
             if callback in informer.key_handlers:
                 informer.complain(key)

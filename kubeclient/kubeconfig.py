@@ -34,7 +34,7 @@ SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 
 
 class KubeConfigError(Exception):
-    """One sentence that names the file and what is wrong in it."""
+    """A kubeconfig is unusable. The message is one sentence naming the file and the problem."""
 
 
 def document(cluster: Mapping[str, Any], user: Mapping[str, Any], name: str) -> dict[str, Any]:
@@ -72,7 +72,7 @@ class KubeConfig:
 
     @classmethod
     def load(cls, path: Path | str, context: str | None = None) -> KubeConfig:
-        """The current context, or the one named. Raises KubeConfigError."""
+        """Loads a kubeconfig file's current or named context. Raises KubeConfigError."""
         path = Path(path)
         try:
             document = yaml.safe_load(path.read_text())
@@ -86,8 +86,10 @@ class KubeConfig:
     def of(
         cls, document: Any, path: Path, context: str | None = None, ask: Callable[[Obj, Obj], Obj] | None = None
     ) -> KubeConfig:
-        """`ask` becomes the `login` of a user who has no credentials here; it gets the user's `exec`, and the cluster.
-        Without it, such a user is refused.
+        """Builds the configuration from a parsed kubeconfig.
+
+        `ask` runs the exec credential plugin of a user without static credentials, given the `exec` and cluster
+        entries. Without it, such a user is rejected.
         """
         if not isinstance(document, dict):
             raise KubeConfigError(f"kubeconfig {path} is empty or no mapping")
@@ -120,7 +122,7 @@ class KubeConfig:
 
     @classmethod
     def in_cluster(cls, folder: Path = SERVICE_ACCOUNT, environ: Mapping[str, str] = os.environ) -> KubeConfig:
-        """The account of the pod in which this process runs. Raises KubeConfigError outside of pods."""
+        """Returns the in-cluster configuration from the pod's ServiceAccount. Raises KubeConfigError outside a pod."""
         host, port = environ.get("KUBERNETES_SERVICE_HOST"), environ.get("KUBERNETES_SERVICE_PORT", "443")
         if not host or not (folder / "token").exists():
             raise KubeConfigError("this process is not in a pod: there is no service account token; use --kubeconfig")

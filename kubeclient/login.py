@@ -1,4 +1,4 @@
-"""Asks a program for the user's credentials, as the kubeconfigs of clouds and of single sign-on want it (KEP-541)."""
+"""Runs kubeconfig exec credential plugins, as used by cloud providers and single sign-on (KEP-541)."""
 
 import asyncio
 import base64
@@ -37,15 +37,15 @@ class ExecCredential(msgspec.Struct, frozen=True):
 
 
 def ask(plugin: Obj, cluster: Obj) -> Obj:
-    """Runs `plugin`, the user's `exec`; the result are fields of a KubeConfig. Raises KubeConfigError."""
+    """Runs an exec credential plugin and returns the credentials as KubeConfig fields. Raises KubeConfigError."""
     command, version = str(plugin.get("command") or ""), str(plugin.get("apiVersion") or "")
     if version not in (f"{GROUP}/v1", f"{GROUP}/v1beta1"):
         raise KubeConfigError(f"the user's program {command} has apiVersion {version!r}; use {GROUP}/v1")
     mode, has_terminal = plugin.get("interactiveMode") or "IfAvailable", sys.stdin.isatty()
     if mode == "Always" and not has_terminal:
         raise KubeConfigError(f"{command} wants to ask for your credentials: run this in a terminal")
-    talks = has_terminal and mode != "Never"
-    spec: Obj = {"interactive": talks}
+    is_interactive = has_terminal and mode != "Never"
+    spec: Obj = {"interactive": is_interactive}
     if plugin.get("provideClusterInfo"):
         named = ("server", "tls-server-name", "insecure-skip-tls-verify", "certificate-authority-data", "proxy-url")
         spec["cluster"] = {name: cluster[name] for name in named if cluster.get(name)}
@@ -60,8 +60,8 @@ def ask(plugin: Obj, cluster: Obj) -> Obj:
     environment["KUBERNETES_EXEC_INFO"] = json.dumps(request)
     try:
         argv = [command, *map(str, plugin.get("args") or ())]
-        stdin = None if talks else subprocess.DEVNULL
-        answer = msgspec.json.decode(_output(argv, environment, stdin), type=ExecCredential)
+        stdin = None if is_interactive else subprocess.DEVNULL
+        credential = msgspec.json.decode(_output(argv, environment, stdin), type=ExecCredential)
     except TooLarge as error:
         raise KubeConfigError(f"{command} gave no credentials: {error}") from None
     except OSError as error:
@@ -71,8 +71,8 @@ def ask(plugin: Obj, cluster: Obj) -> Obj:
         raise KubeConfigError(f"{command} gave no credentials: it ended with {error.returncode}") from None
     except msgspec.DecodeError:
         raise KubeConfigError(f"{command} gave no credentials: it did not write an ExecCredential") from None
-    found = answer.status
-    if answer.apiVersion != version or bool(found.clientCertificateData) != bool(found.clientKeyData):
+    found = credential.status
+    if credential.apiVersion != version or bool(found.clientCertificateData) != bool(found.clientKeyData):
         raise KubeConfigError(f"{command} must answer with apiVersion {version}, and a key with its certificate")
     if not found.token and not found.clientKeyData:
         raise KubeConfigError(f"{command} answered without credentials")
@@ -85,13 +85,13 @@ def ask(plugin: Obj, cluster: Obj) -> Obj:
 
 
 class UserClient(RestClient):
-    """A client for people: asks their program again when its credentials have expired, and once if they are refused."""
+    """A REST client that reruns the exec credential plugin when credentials expire, and once after a 401."""
 
     shares = False  # a command would need a second handshake for its write
     _asking = cached_property(lambda _: asyncio.Lock())
 
     async def fresh(self, refused: KubeConfig | None = None) -> KubeConfig:
-        """The configuration, with other credentials than those that were refused."""
+        """Returns the configuration, first refreshing credentials that expired or were rejected."""
         async with self._asking:  # the program may have questions to the user
             config = self.config
             if config.login and (config is refused or self._clock.now() > config.expires):

@@ -17,11 +17,13 @@ LOOK_AGAIN_SECONDS = 0.1
 
 
 class ObjectRefused(Exception):
-    """The request is refused; the text tells its author why."""
+    """A manifest or resource name is invalid; the message says why."""
 
 
 class Objects:
-    """`skiff.testing` calls methods by name. Arguments and answers are JSON; errors StatusError or ObjectRefused."""
+    """The object operations behind `skiff.testing`, which calls them by name. Arguments and results are JSON; errors
+    are StatusError or ObjectRefused.
+    """
 
     def __init__(self, client: RestClient, owner: str) -> None:
         """`owner` is the field manager of all writes."""
@@ -50,9 +52,9 @@ class Objects:
                     f"a {resource.kind} without metadata.name cannot be applied; use create for generateName"
                 )
             path = resource.path(_namespace(obj, namespace), name)
-            made = await self._client.patch(path, obj, APPLY, {"fieldManager": self._owner, "force": "true"})
-            await self._until_it_works(resource, made)
-            return made
+            stored = await self._client.patch(path, obj, APPLY, {"fieldManager": self._owner, "force": "true"})
+            await self._until_it_works(resource, stored)
+            return stored
         except (StatusError, ObjectRefused) as error:
             text = ": ".join(filter(None, (", ".join(places), str(error))))
             if isinstance(error, StatusError):
@@ -65,26 +67,26 @@ class Objects:
             raise ObjectRefused(f"create takes one object, not {len(found)}; use apply for several")
         resource = await self._of_object(found[0])
         path = resource.path(_namespace(found[0], namespace))
-        made = await self._client.create(path, found[0], {"fieldManager": self._owner})
-        await self._until_it_works(resource, made)
-        return made
+        stored = await self._client.create(path, found[0], {"fieldManager": self._owner})
+        await self._until_it_works(resource, stored)
+        return stored
 
     async def get(self, what: str, namespace: str) -> Obj | None:
-        """`what` is for example `deployment/web`. None if there is no such object."""
+        """Returns an object such as `deployment/web`, or None if it does not exist."""
         return await self._client.find(await self._path(what, namespace))
 
     async def read(self, what: str, subresource: str, namespace: str) -> str:
         """The text of a subresource such as `log`; empty if there is no such object, or if nobody answers."""
         try:
-            answer = await self._client.get_bytes(f"{await self._path(what, namespace)}/{subresource}", accept="*/*")
+            response = await self._client.get_bytes(f"{await self._path(what, namespace)}/{subresource}", accept="*/*")
         except StatusError as error:
             if error.code == 403:
                 raise
             return ""
-        return answer.decode("utf-8", "replace")
+        return response.decode("utf-8", "replace")
 
     async def find_all(self, what: str, namespace: str, labels: str) -> list[Obj]:
-        """`what` is for example `pods`. An empty `namespace` means all namespaces."""
+        """Lists a resource such as `pods`. An empty `namespace` means all namespaces."""
         resource = await self._named(what)
         found = await self._client.get(resource.path(namespace), {"labelSelector": labels} if labels else None)
         head = {"apiVersion": resource.api_version, "kind": resource.kind}
@@ -99,7 +101,9 @@ class Objects:
         await self._client.delete(await self._path(what, namespace))
 
     async def changed(self, what: str, namespace: str, since: str, seconds: float) -> Obj | None:
-        """The object as soon as its resourceVersion is not `since` (empty: there is none), or after `seconds`."""
+        """Waits up to `seconds` for an object's resourceVersion to differ from `since` ("" if absent), and returns the
+        object or None.
+        """
         path = await self._path(what, namespace)
         collection, _, name = path.rpartition("/")
         listing = await self._client.get(collection, {"fieldSelector": f"metadata.name={name}"})

@@ -80,9 +80,11 @@ Batches = Sequence[Sequence[Action]]
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """`requeue_after`: seconds until the key is processed again even without a change. `apart`: the batches of each
-    object, carried out after `batches`; a refused action only ends those of its own object. Batches may be empty.
-    `stops`: one object, then two, four and so on are tried side by side; after a refusal no others begin.
+    """The result of a reconcile: the API writes to make, and when to requeue.
+
+    `requeue_after` is in seconds. `apart` holds per-object batches that run after `batches`; a rejected action only
+    aborts its own object's. Batches may be empty. Objects run in slow-start groups of one, two, four and so on; with
+    `stops`, no new group starts after a rejection.
     """
 
     batches: Batches = field(default_factory=tuple)
@@ -99,7 +101,7 @@ NOTHING = Plan()
 
 
 def soonest(*waits: float | None) -> float | None:
-    """The `requeue_after` that meets all of `waits`, where None is for ever."""
+    """Returns the shortest requeue delay; None means no requeue."""
     return min((wait for wait in waits if wait is not None), default=None)
 
 

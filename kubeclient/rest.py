@@ -49,7 +49,7 @@ ANSWERED_AFTER = Durations(
 
 
 class WatchEvent(NamedTuple):
-    """`object` is the JSON of the object, or of a Status when `type` is ERROR."""
+    """A watch event. `object` is the object's JSON, or a Status if `type` is ERROR."""
 
     type: str
     object: bytes
@@ -64,7 +64,7 @@ decode_event = msgspec.json.Decoder(_Event).decode
 
 
 class RestResponse(NamedTuple):
-    """`warnings` are the values of the header of that name."""
+    """An HTTP response's status code, body and Warning headers."""
 
     status: int
     content: bytes
@@ -161,7 +161,7 @@ class RestClient:
         return await self._json("GET", path, params=params, max_bytes=max_bytes)
 
     async def find(self, path: str) -> Obj | None:
-        """None if there is no such object."""
+        """Gets an object, or returns None on 404."""
         with tolerate(404):
             return await self.get(path)
         return None
@@ -179,7 +179,7 @@ class RestClient:
         return await self._json("PATCH", path, body, params, content_type)
 
     async def delete(self, path: str, body: Obj | None = None, params: Params | None = None) -> Obj:
-        """The deleted object or a Status, as the apiserver answers."""
+        """Deletes an object and returns the response: the object or a Status."""
         return await self._json("DELETE", path, body, params)
 
     async def watch(
@@ -286,10 +286,10 @@ class RestClient:
             method, path, content=content, params=params, headers=headers, max_bytes=max_bytes
         )
         try:
-            answer: Obj = msgspec.json.decode(response.content) if response.content else {}
+            decoded: Obj = msgspec.json.decode(response.content) if response.content else {}
         except msgspec.DecodeError as error:
             raise httpx.DecodingError(f"the answer to {method} {path} is no JSON: {error}") from error
-        return answer
+        return decoded
 
     def _headers(self) -> dict[str, str]:
         token = self._tokens.token(self._clock.monotonic())
@@ -327,7 +327,7 @@ async def _lines(reply: Reply, rest_seconds: float) -> AsyncIterator[bytes]:
 
 
 def refusal(code: int, content: bytes) -> StatusError:
-    """Makes a StatusError from an answer; answers of proxies in between contain no Status."""
+    """Builds a StatusError from an error response, also if it comes from a proxy and has no Status."""
     try:
         body = json.loads(content)
     except ValueError:

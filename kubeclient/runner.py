@@ -32,7 +32,7 @@ SLOW_SECONDS, REST_FACTOR = 0.005, 9
 
 
 class Watcher:
-    """Is told of changes. Most have a `watch` of their own."""
+    """The base of controllers: enqueues keys on informer events. Most subclasses override `watch`."""
 
     name: str
     #: The longest wait after failures, in seconds.
@@ -43,7 +43,7 @@ class Watcher:
     running: Mapping[str, asyncio.Task[None]] = MappingProxyType({})
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        """Called once, before the informers run."""
+        """Registers the event handlers that enqueue keys. Called once, before the informers run."""
         self.followed.add_key_handler(enqueue)
 
 
@@ -51,22 +51,24 @@ class Controller(Watcher, ABC):
     """Decides what to write: `reconcile` returns a plan."""
 
     async def prepare(self, key: str) -> None:
-        """Comes before `reconcile`, for calculations that would keep other tasks waiting for too long."""
+        """Runs before `reconcile`, for computations that would block the event loop too long."""
 
     @abstractmethod
     def reconcile(self, key: str, now: float) -> Plan:
-        """Only reads the informers, apart from that a pure function. `now` is wall time in seconds."""
+        """Returns the API writes that bring an object to its desired state. Only reads informer caches. `now` is wall
+        time in seconds.
+        """
 
     def failed(self, key: str, error: StatusError) -> None:
-        """The plan was refused; the runner will ask for a new one."""
+        """Called when the apiserver rejects a planned write; the key is then requeued."""
 
 
 class Syncer(Watcher, ABC):
-    """A controller that needs more than the caches, and therefore acts itself."""
+    """A controller that needs more than informer caches, and so calls the API itself instead of returning a plan."""
 
     @abstractmethod
     async def sync(self, key: str, now: float) -> float | None:
-        """Returns after how many seconds to look again even without a change, None for never."""
+        """Reconciles a key and returns the requeue delay in seconds, or None."""
 
 
 class ControllerRunner:
@@ -86,7 +88,9 @@ class ControllerRunner:
         controller.watch(self.queue.add)
 
     async def run(self) -> None:
-        """The informers must be synced first: a controller that sees only part of the cluster makes wrong plans."""
+        """Processes the work queue until cancelled. The informers must have synced, since partial caches lead to wrong
+        writes.
+        """
         try:
             async with asyncio.TaskGroup() as group:
                 while True:  # a worker only exists while there are keys, so a high limit costs nothing

@@ -8,7 +8,9 @@ Matches = Callable[[dict[str, str]], bool]
 
 
 class Selections(Generic[T]):
-    """The selector of each owner is kept under its namespace and a label that it demands and few others do."""
+    """An index from labels to the owners of matching selectors. Each selector is filed under its namespace and its
+    least common required label.
+    """
 
     def __init__(self) -> None:
         self._places: dict[tuple[str, T], tuple[str, ...]] = {}

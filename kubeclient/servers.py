@@ -56,7 +56,7 @@ MAX_BYTES = 64 * 1024
 
 
 def listed(path: Path) -> list[str]:
-    """The URLs in such a file; none where it is missing or no such list."""
+    """Reads apiserver URLs from a file; empty if it is missing or malformed."""
     try:
         with path.open("rb") as file:
             words = file.read(MAX_BYTES).decode().split()
@@ -75,7 +75,9 @@ class _Request:
 
 
 class Servers:
-    """A `Wire` to the first server that answers. It keeps to that one, even when an earlier one is back."""
+    """A transport that fails over between apiservers. It stays with a working server even when an earlier
+    one recovers.
+    """
 
     def __init__(
         self, first: str, others: Callable[[], Sequence[str]], reach: Callable[[str, Callable[[], float]], Connections]
@@ -103,7 +105,7 @@ class Servers:
     async def send(
         self, method: str, target: str, headers: Mapping[str, str], content: bytes | None, patience: float | None
     ) -> Reply:
-        """Repeats a request at the next server only if it changes nothing, or if nothing of it can have been sent."""
+        """Sends a request, retrying on the next apiserver only if it is a read or was never sent."""
         failed: list[str] = []
         while True:
             server = self._present
@@ -156,7 +158,7 @@ class Servers:
         return bool(untried)
 
     async def close(self) -> None:
-        """Closes all connections, also under answers that are still being read."""
+        """Closes all connections, including those with responses in flight."""
         self._is_closed = True
         if self._question is not None:
             self._question.cancel()
@@ -196,20 +198,20 @@ class Servers:
 
             self._question = spawn(self._examine(server), f"what is wrong with {server}")
 
-    async def _examine(self, doubted: str) -> None:
+    async def _examine(self, suspect: str) -> None:
         """Checks the doubted server until the client has changed to another one, or all requests were answered."""
         while True:
             if self._must_wait():
                 pass  # questions would add to the crowd
-            elif other := await self._found_beside(doubted):
-                await self._change(doubted, other)
-            elif not self._is_trusted(doubted):
-                was_late = self._is_late(doubted) and not await _happens(self._unwell, PATIENCE_SECONDS)
-                if was_late and not self._is_late(doubted):
+            elif other := await self._found_beside(suspect):
+                await self._change(suspect, other)
+            elif not self._is_trusted(suspect):
+                was_late = self._is_late(suspect) and not await _happens(self._unwell, PATIENCE_SECONDS)
+                if was_late and not self._is_late(suspect):
                     return
-                await self._leave_unready(doubted)
+                await self._leave_unready(suspect)
             self._unwell.clear()
-            if self._present != doubted or not self._is_late(doubted):
+            if self._present != suspect or not self._is_late(suspect):
                 return
             await asyncio.sleep(AGAIN_SECONDS)
 
@@ -221,33 +223,33 @@ class Servers:
     def _is_late(self, server: str) -> bool:
         return any(request.server == server for request in self._late)
 
-    async def _change(self, doubted: str, other: str) -> None:
-        if self._present == doubted:
+    async def _change(self, suspect: str, other: str) -> None:
+        if self._present == suspect:
             if self._must_wait():
                 return
             self._present = other
-        await self._give_up(doubted)
+        await self._give_up(suspect)
 
-    async def _found_beside(self, doubted: str) -> str:
-        """Another server whose host accepts connections while that of `doubted` does not; "" if there is none."""
-        others = [one for one in self._from(doubted) if one != doubted]
-        first = asyncio.ensure_future(self._knock(doubted))
-        knocks, waiting, other = {first: doubted}, {first}, ""
+    async def _found_beside(self, suspect: str) -> str:
+        """Another server whose host accepts connections while that of `suspect` does not; "" if there is none."""
+        others = [one for one in self._from(suspect) if one != suspect]
+        first = asyncio.ensure_future(self._knock(suspect))
+        probes, waiting, other = {first: suspect}, {first}, ""
         try:
             await asyncio.wait(waiting, timeout=ALONE_SECONDS)
             if first.done() and first.result() is not None:
                 return ""
-            # `doubted` once more, since a packet may be lost.
-            knocks |= {asyncio.ensure_future(self._knock(one)): one for one in (doubted, *others)}
-            waiting = set(knocks)
+            # `suspect` once more, since a packet may be lost.
+            probes |= {asyncio.ensure_future(self._knock(one)): one for one in (suspect, *others)}
+            waiting = set(probes)
             while waiting:
                 limit = LOST_SECONDS if other else CONNECT_SECONDS
                 heard, waiting = await asyncio.wait(waiting, timeout=limit, return_when=asyncio.FIRST_COMPLETED)
-                if any(knocks[one] == doubted and one.result() is not None for one in heard):
+                if any(probes[one] == suspect and one.result() is not None for one in heard):
                     return ""
                 if not heard:
                     break
-                other = other or next((knocks[one] for one in heard if one.result()), "")
+                other = other or next((probes[one] for one in heard if one.result()), "")
             return other
         finally:
             for knock in waiting:
@@ -263,33 +265,33 @@ class Servers:
             return None
         return True
 
-    async def _leave_unready(self, doubted: str) -> None:
-        """Changes to another server if `doubted` is not ready and the other one is.
+    async def _leave_unready(self, suspect: str) -> None:
+        """Changes to another server if `suspect` is not ready and the other one is.
 
         While the store elects a leader, no server is ready, and afterwards all are at once: the client should not move
-        then. So it goes on asking `doubted` while it asks the others.
+        then. So it goes on asking `suspect` while it asks the others.
         """
-        asked = asyncio.ensure_future(self._is_ready(doubted, QUESTION_SECONDS))
+        ready_probe = asyncio.ensure_future(self._is_ready(suspect, QUESTION_SECONDS))
         limit = UNWELL_READY_SECONDS if self._unwell.is_set() else READY_SECONDS
         try:
             for pause in PAUSES:
-                other = "" if await _agrees(asked, limit) else await self._ready_beside(doubted)
-                if await _agrees(asked, GRACE_SECONDS):
-                    self._ready = (doubted, asyncio.get_running_loop().time())
+                other = "" if await _agrees(ready_probe, limit) else await self._ready_beside(suspect)
+                if await _agrees(ready_probe, GRACE_SECONDS):
+                    self._ready = (suspect, asyncio.get_running_loop().time())
                     return
                 if other:
-                    await self._change(doubted, other)
+                    await self._change(suspect, other)
                     return
                 await asyncio.sleep(pause)
-                if asked.done():
-                    asked = asyncio.ensure_future(self._is_ready(doubted, QUESTION_SECONDS))
+                if ready_probe.done():
+                    ready_probe = asyncio.ensure_future(self._is_ready(suspect, QUESTION_SECONDS))
         finally:
-            asked.cancel()
+            ready_probe.cancel()
 
-    async def _ready_beside(self, doubted: str) -> str:
+    async def _ready_beside(self, suspect: str) -> str:
         """The first other server that is ready; "" if there is none."""
-        for server in self._from(doubted):
-            if server != doubted and await self._is_ready(server, READY_SECONDS):
+        for server in self._from(suspect):
+            if server != suspect and await self._is_ready(server, READY_SECONDS):
                 return server
         return ""
 

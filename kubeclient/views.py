@@ -30,7 +30,7 @@ empty_at_rest(_shared.clear)
 
 
 def share(view: Struct, *fields: str) -> None:
-    """Replaces the values of these fields by equal ones of recent views: replicas differ in little."""
+    """Interns the values of these fields to save memory, since replicas differ little."""
     if len(_shared) >= MOST_SHARED:
         _shared.clear()
     for name in fields:
@@ -39,7 +39,7 @@ def share(view: Struct, *fields: str) -> None:
 
 
 class OwnerReference(Struct, frozen=True, omit_defaults=True, gc=False):
-    """`to_builtins` gives what was read: a reference without `controller` is another value than one with `false`."""
+    """An ownerReferences entry. It round-trips through `to_builtins`: an absent `controller` differs from `false`."""
 
     apiVersion: str
     kind: str
@@ -50,7 +50,7 @@ class OwnerReference(Struct, frozen=True, omit_defaults=True, gc=False):
 
 
 class BriefMeta(Struct, frozen=True, gc=False):
-    """For services that keep very many objects and only need their names and labels."""
+    """Name, namespace and labels only, for components that cache very many objects."""
 
     name: str = ""
     namespace: str = ""
@@ -61,7 +61,7 @@ class BriefMeta(Struct, frozen=True, gc=False):
         return f"{self.namespace}/{self.name}" if self.namespace else self.name
 
     def path(self, collection: str) -> str:
-        """Where the object is; `collection` is for example `/api/v1/pods`."""
+        """Returns the object's API path within a collection such as `/api/v1/pods`."""
         if not self.namespace:
             return f"{collection}/{self.name}"
         base, _, plural = collection.rpartition("/")
@@ -89,7 +89,7 @@ class LabelSelector(Struct, frozen=True):
     matchExpressions: tuple[Requirement, ...] = ()
 
     def matches(self, labels: dict[str, str]) -> bool:
-        """An empty selector matches everything."""
+        """Returns whether the labels match. An empty selector matches everything."""
         has_labels, expressions = self.matchLabels.items() <= labels.items(), self.matchExpressions
         return has_labels and (not expressions or all(holds(one, labels) for one in expressions))
 
@@ -106,8 +106,8 @@ class Condition(Struct, frozen=True, gc=False):
 
 
 def disruption(shown: Sequence[Condition], generation: int, reason: str, message: str, now: float) -> dict[str, Any]:
-    """The part of a strategic merge patch for a pod's status that says why the pod is ended. `shown` are its present
-    conditions: alone, the new one would come first.
+    """Returns the strategic merge patch of a pod's status that sets DisruptionTarget. `shown` are the current
+    conditions; without them the new condition would come first.
     """
     new = {
         "type": "DisruptionTarget",
@@ -167,7 +167,7 @@ class BalancerPort(Struct, frozen=True):
 
 
 class BalancerAddress(Struct, frozen=True, omit_defaults=True):
-    """An absent `ipMode` means VIP."""
+    """An entry of status.loadBalancer.ingress. An absent `ipMode` means VIP."""
 
     ip: str = ""
     hostname: str = ""

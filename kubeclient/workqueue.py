@@ -57,7 +57,7 @@ class WorkQueue(Generic[K]):
             self._append(key)
 
     def add_after(self, key: K, seconds: float) -> None:
-        """If a key is added several times, the shortest wait counts."""
+        """Enqueues a key after a delay. If it is added several times, the earliest time wins."""
         if seconds <= 0:
             self.add(key)
             return

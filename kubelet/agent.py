@@ -1,4 +1,4 @@
-"""Creates and connects all parts that run pods. `run` adds the HTTP servers and the keeper of the Node object."""
+"""Creates and connects all components that run pods. `run` adds the HTTP servers and node status updates."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -47,6 +47,8 @@ from kubelet.volumes.usage import VolumeMeter
 
 
 class Agent:
+    """The kubelet's components and shared state, like upstream's Kubelet struct."""
+
     def __init__(
         self, settings: KubeletSettings, api: Api, runtime: CriClient, events: Events, clock: Clock, machine: Machine
     ) -> None:
@@ -88,7 +90,7 @@ class Agent:
         self.announcer = PolicyAnnouncer(settings.network_policy_socket, settings.hostname, clock)
 
     def event(self, kind: str, reason: str, message: str) -> None:
-        """About the node itself. Until it is registered, its name stands for its uid, as in upstream."""
+        """Records an event about the Node. Before registration, the node name serves as its UID, as in upstream."""
         name = self.settings.hostname
         about = {"kind": "Node", "name": name, "uid": self.state.uid or name, "namespace": "", "apiVersion": "v1"}
         self.events.event(about, kind, reason, message)
@@ -138,24 +140,31 @@ class Agent:
         )
 
     def admit(self, pod: Pod) -> PodFailure | None:
+        """Runs the kubelet's admission checks. Returns the rejection, or None if the pod is admitted."""
         if self.state.is_shutting_down:
             return PodFailure("NodeShutdown", "Pod was rejected as the node is shutting down.")
         return admit(pod, self.fleet.counted(pod.uid), self._offer())
 
     def preempt(self, pod: Pod) -> Awaitable[object] | None:
-        """Ends less important pods if that makes room for a critical one. Returns what to wait for then."""
-        found = victims(pod, self.fleet.counted(pod.uid), self._offer()) if is_critical(pod) else []
-        ends = []
-        for one in found:
+        """Preempts less important pods if that makes room for a critical pod.
+
+        Returns an awaitable for their termination, or None if no pod was preempted.
+        """
+        victim_pods = victims(pod, self.fleet.counted(pod.uid), self._offer()) if is_critical(pod) else []
+        terminations = []
+        for victim in victim_pods:
             metrics.PREEMPTIONS.add()
-            self.events.event(pod_reference(one), WARNING, PREEMPTED.reason, PREEMPTED.message)
-            worker, grace = self.fleet.workers[one.uid], one.spec.terminationGracePeriodSeconds
+            self.events.event(pod_reference(victim), WARNING, PREEMPTED.reason, PREEMPTED.message)
+            worker, grace = self.fleet.workers[victim.uid], victim.spec.terminationGracePeriodSeconds
             worker.end(PREEMPTED)
-            ends.append(wait_at_most(max(10, 1.5 * grace), worker.cleared, self.clock))
-        return asyncio.gather(*ends) if ends else None
+            terminations.append(wait_at_most(max(10, 1.5 * grace), worker.cleared, self.clock))
+        return asyncio.gather(*terminations) if terminations else None
 
     async def allocate(self, pod: Pod) -> None:
-        """Also gives it devices of pods that left the API, as the scheduler does. Raises DeviceError."""
+        """Allocates a pod's devices and exclusive CPUs. Raises DeviceError.
+
+        Devices of pods deleted from the API count as free, as they do for the scheduler.
+        """
         if self.pods.synced.is_set():
             await self.devices.release_unknown([uid for uid, one in self.fleet.workers.items() if not one.is_gone])
         await self.devices.allocate(pod)
@@ -167,6 +176,6 @@ class Agent:
         self.fleet.grant_resizes()
 
     async def follow_pods(self) -> None:
-        """Follows, for ever, the pods that are bound to this node."""
+        """Watches the pods bound to this node until cancelled."""
         await self.services.synced.wait()
         await self.pods.run()

@@ -29,7 +29,10 @@ def node_path(name: str, subresource: str = "") -> str:
 
 
 class ApiInTurns:
-    """Limits requests, not lists and watches. A hundred new pods spend more time on TLS than on their requests."""
+    """An API client that limits concurrent requests, except lists and watches.
+
+    Without a limit, a hundred new pods spend more time on TLS than on their requests.
+    """
 
     def __init__(self, api: Api, most: int) -> None:
         self._places = asyncio.Semaphore(most)

@@ -7,25 +7,29 @@ INITIAL, MAXIMUM = 10.0, 300.0
 
 
 class Backoff:
+    """Exponential back-off by key, for container restarts and image pulls."""
+
     def __init__(self, initial: float = INITIAL, maximum: float = MAXIMUM) -> None:
         self._initial, self._maximum = initial, maximum
         #: Each delay, and since when it applies.
         self._known: dict[str, tuple[float, float]] = {}
 
     def delay(self, key: str, event_at: float) -> float:
-        """The delay counted from `event_at` (the exit, or the failed pull); 0 if there is none."""
+        """Returns the back-off in seconds from `event_at` (the container exit or failed pull); 0 if there is none."""
         delay, since = self._known.get(key, (0.0, event_at))
         return 0.0 if event_at - since > 2 * MAXIMUM else delay
 
     def until(self, key: str, event_at: float, now: float) -> float:
-        """When the delay is over. It counts from the last attempt if the runtime's clock is ahead of this one, and is
-        over if that, too, lies in the future: then the clock was set back.
+        """Returns the time at which the back-off expires.
+
+        If the runtime's clock is ahead of ours, it counts from the last attempt. If that is in the future too, the
+        clock was set back, and the back-off has expired.
         """
         delay, since = self.delay(key, min(event_at, now)), self._known.get(key, (0.0, now))[1]
         return next((begin + delay for begin in (event_at, since) if begin <= now), now)
 
     def next(self, key: str, event_at: float, now: float) -> None:
-        """Call this when the action is tried again: the next failure gets a longer delay."""
+        """Increases the back-off for the next failure. Call it on each retry."""
         self._known[key] = (min(2 * self.delay(key, min(event_at, now)), self._maximum) or self._initial, now)
 
     def forget(self, key: str) -> None:

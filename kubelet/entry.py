@@ -16,7 +16,7 @@ COMMENT = "skiff: traffic of pods"
 async def stop_all_pods(
     endpoint: str, kubeconfig: Path, node: str, max_grace: int | None, clock: Clock, say: Callable[[str], None]
 ) -> bool:
-    """See `stop_all.run`."""
+    """Stops all pods of this node; see `stop_all.run`."""
     from kubelet import stop_all  # late: most commands need only the names above
 
     return await stop_all.run(endpoint, kubeconfig, node, max_grace, clock, say)

@@ -99,7 +99,7 @@ class ProcessUse:
 
 
 def process_use(pid: int) -> ProcessUse | None:
-    """None if there is no such process."""
+    """Returns a process's start time, CPU time and RSS; None if it does not exist."""
     own = text_of(Path(f"/proc/{pid}/stat")).rpartition(")")[2].split()
     boot = next((line for line in text_of(Path("/proc/stat")).splitlines() if line.startswith("btime ")), "")
     if not own or not boot:
@@ -118,13 +118,13 @@ class Disk:
 
 
 def read_disk(folder: Path) -> Disk:
-    """Reads the filesystem that contains the folder, or its nearest existing parent."""
+    """Reads the filesystem that contains the directory, or its nearest existing parent."""
     facts = os.statvfs(_existing(folder))
     return Disk(facts.f_blocks * facts.f_frsize, facts.f_bavail * facts.f_frsize, facts.f_files, facts.f_favail)
 
 
 def other_disk(root: Path, places: Iterable[Path]) -> Path | None:
-    """The first path that is on another disk than `root`."""
+    """Returns the first path that is on another disk than `root`."""
     own = _existing(root).stat().st_dev
     return next((one for one in places if one.exists() and one.stat().st_dev != own), None)
 
@@ -134,7 +134,7 @@ def _existing(folder: Path) -> Path:
 
 
 def process_count() -> tuple[int, int]:
-    """(running tasks, the kernel's maximum)."""
+    """Returns the number of tasks on the host and the kernel's maximum."""
     running = int(text_of(Path("/proc/loadavg")).split()[3].partition("/")[2] or 0)
     limits = [int(text_of(Path("/proc/sys/kernel", name)) or 0) for name in ("pid_max", "threads-max")]
     return running, min(limits)

@@ -89,7 +89,10 @@ KINDS = {
 
 
 def note_status(before: Obj, after: Obj, waited: float) -> None:
-    """`waited`: seconds since the pod was first seen. Each ending is counted once, also after a restart of ours."""
+    """Updates the pod start and container termination metrics after a status change.
+
+    `waited` is the seconds since the pod was first seen. Each termination counts once, even across kubelet restarts.
+    """
     if after.get("phase") == "Running" and before.get("phase") in (None, "", "Pending"):
         POD_START_SECONDS.observe(waited)
     known = {ended["containerID"] for _, ended in _endings(before)}

@@ -31,12 +31,12 @@ class _Data(View, frozen=True):
 
 
 class LateInformer(Informer[V]):
-    """Runs from the moment on at which somebody needs its copy."""
+    """An informer that starts on first use."""
 
     _task: asyncio.Task[None] | None = None
 
     async def ready(self) -> None:
-        """Raises TimeoutError if the apiserver does not answer for long."""
+        """Starts the informer if necessary and waits for its cache to sync. Raises TimeoutError after 30 seconds."""
         self._task = self._task or spawn(self.run(), f"watch {self.path}")
         try:
             async with asyncio.timeout(30):
@@ -54,6 +54,8 @@ class _Watched:
 
 
 class WatchedObjects:
+    """A reference-counted, watch-based cache of ConfigMaps and Secrets."""
+
     def __init__(self, api: Api, clock: Clock, changed: Wake) -> None:
         self._api, self._clock, self._changed = api, clock, changed
         self._watched: dict[ObjectKey, _Watched] = {}
@@ -70,7 +72,10 @@ class WatchedObjects:
         return self.current(wanted)
 
     def current(self, keys: Iterable[ObjectKey], *, binary: bool = True) -> ConfigObjects:
-        """`binary`: with the `binaryData` of ConfigMaps, which is for files only, not for environments."""
+        """Returns the cached data of ConfigMaps and Secrets.
+
+        `binary` includes the `binaryData` of ConfigMaps, which applies to volumes but not to environment variables.
+        """
         maps: dict[str, Mapping[str, bytes] | None] = {}
         secrets: dict[str, Mapping[str, bytes] | None] = {}
         for key in keys:

@@ -13,7 +13,7 @@ class State(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class ContainerSeen:
-    """One attempt of one container. Times are epoch seconds, 0 if unset."""
+    """The runtime's status of one container instance. Times are epoch seconds, 0 if unset."""
 
     id: str
     name: str
@@ -58,19 +58,19 @@ class SandboxSeen:
 
 @dataclass(frozen=True, slots=True)
 class PodSeen:
-    """Sandboxes and containers newest first."""
+    """A pod's sandboxes and containers as the runtime reports them, newest first."""
 
     uid: str = ""
     sandboxes: tuple[SandboxSeen, ...] = ()
     containers: tuple[ContainerSeen, ...] = ()
-    #: When the runtime was asked.
+    #: When the runtime was queried.
     asked_at: float = 0.0
 
     def latest(self, name: str) -> ContainerSeen | None:
         return next((c for c in self.containers if c.name == name), None)
 
     def exited(self, name: str) -> ContainerSeen | None:
-        """Its latest attempt that has ended."""
+        """Returns the newest exited instance of a container, or None."""
         return next((c for c in self.containers if c.name == name and c.state is State.EXITED), None)
 
     def attempts(self, name: str) -> list[ContainerSeen]:

@@ -248,7 +248,7 @@ class Container(View, frozen=True):
 
     @property
     def is_sidecar(self) -> bool:
-        """For init containers only: one with restartPolicy Always keeps running beside the others."""
+        """Whether this init container is a sidecar (restartPolicy Always). Only meaningful for init containers."""
         return self.restartPolicy == "Always"
 
 
@@ -276,7 +276,7 @@ class ConfigMapVolume(View, frozen=True):
 
 
 class SecretVolume(ConfigMapVolume, frozen=True):
-    """Projected volumes name the Secret in `name`."""
+    """A Secret volume source. Projected volumes name the Secret in `name` instead of `secretName`."""
 
     secretName: str = ""
 
@@ -438,7 +438,7 @@ class Pod(View, frozen=True):
 
     @property
     def full_name(self) -> str:
-        """The format of upstream's messages: name_namespace(uid)."""
+        """The pod's name as in upstream's messages: name_namespace(uid)."""
         return f"{self.metadata.name}_{self.metadata.namespace}({self.metadata.uid})"
 
     @property
@@ -452,7 +452,7 @@ class Pod(View, frozen=True):
 
     @property
     def claimed(self) -> set[tuple[str, str]]:
-        """Containers with extended resources that they have from a ResourceClaim, and not from a plugin."""
+        """The (container, extended resource) pairs that a ResourceClaim provides instead of a device plugin."""
         mappings = (self.status.get("extendedResourceClaimStatus") or {}).get("requestMappings") or ()
         return {(one["containerName"], one["resourceName"]) for one in mappings}
 
@@ -461,7 +461,7 @@ class Pod(View, frozen=True):
         return MIRROR_ANNOTATION in (self.metadata.annotations or {})
 
     def is_mirror_of(self, static: "Pod") -> bool:
-        """Users may write the annotation, too."""
+        """Returns whether this is the mirror pod of `static`. Also compares names, as users can set the annotation."""
         mine, its = self.metadata, static.metadata
         uid = (mine.annotations or {}).get(MIRROR_ANNOTATION)
         return (mine.namespace, mine.name, uid) == (its.namespace, its.name, its.uid)
@@ -474,16 +474,16 @@ class Pod(View, frozen=True):
 
     @property
     def members(self) -> list[Container]:
-        """All but the ephemeral containers, which count for nothing: init containers first."""
+        """The init containers, then the regular containers; no ephemeral containers."""
         return [*(self.spec.initContainers or []), *self.spec.containers]
 
     @property
     def lasting(self) -> list[Container]:
-        """Those that run side by side: sidecars first."""
+        """The long-running containers: sidecars, then regular containers."""
         return [*(one for one in self.spec.initContainers or () if one.is_sidecar), *self.spec.containers]
 
     def used_volumes(self) -> list[Volume]:
-        """Those that a container uses. The others are never prepared, so nothing can go wrong with them."""
+        """Returns the volumes that a container uses. Other volumes are never set up, so they cannot fail."""
         containers = self.all_containers()
         names = {mount.name for one in containers for mount in one.volumeMounts or ()}
         names |= {device.name for one in containers for device in one.volumeDevices or ()}

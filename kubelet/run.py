@@ -1,4 +1,4 @@
-"""Runs the service until it is stopped. Pods continue then, and the next kubelet takes them over."""
+"""Runs the kubelet until it is stopped. Pods keep running, and the next kubelet adopts them."""
 
 import asyncio
 import logging
@@ -42,7 +42,7 @@ REQUESTS_FOR_PODS = 16
 
 
 async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
-    """Runs until `stop`. Raises KubeConfigError and OSError, for the user, before anything has started."""
+    """Runs the kubelet until `stop` is set. Raises KubeConfigError or OSError for startup errors meant for the user."""
     clock = SystemClock()
     client = RestClient(await ensure_identity(settings, clock), "kubelet", clock)
     images = (
@@ -68,16 +68,18 @@ async def run(settings: KubeletSettings, stop: asyncio.Event) -> None:
 
 
 def hide_volumes(root: Path) -> None:
-    """Keeps other users of the host out: files with tokens and Secrets are readable for containers of any user, and so
-    may be what is on a disk, which drivers mount below `plugins` first.
+    """Makes the `pods` and `plugins` directories inaccessible to other host users.
+
+    Token and Secret files are readable by containers of any UID, and so may be disks that drivers stage under
+    `plugins`.
     """
-    for folder in (root / "pods", root / "plugins"):
-        folder.mkdir(parents=True, exist_ok=True)
-        folder.chmod(0o750)
+    for directory in (root / "pods", root / "plugins"):
+        directory.mkdir(parents=True, exist_ok=True)
+        directory.chmod(0o750)
 
 
 class KubeletService:
-    """All background parts, which start and stop together."""
+    """The kubelet's servers and background tasks, which start and stop together."""
 
     def __init__(self, client: RestClient, events: EventRecorder, agent: Agent) -> None:
         self._settings = settings = agent.settings
@@ -102,14 +104,14 @@ class KubeletService:
         settings, agent = self._settings, self._agent
         await asyncio.to_thread(hide_volumes, settings.root)
         if settings.cgroups_per_qos:
-            whole = node_cgroup(agent.machine.cpus, agent.machine.memory_bytes, settings.reserved)
-            await asyncio.to_thread(agent.cgroups.ensure, settings.cgroup_root, whole)
+            limits = node_cgroup(agent.machine.cpus, agent.machine.memory_bytes, settings.reserved)
+            await asyncio.to_thread(agent.cgroups.ensure, settings.cgroup_root, limits)
             await asyncio.to_thread(agent.cgroups.recall, settings.cgroup_root)
         await asyncio.to_thread(self._certificate.prepare, agent.state.ips)
-        authorities = settings.client_ca_file
-        who = KnownClients(authorities, self._clock).user if authorities is not None else None
+        client_ca = settings.client_ca_file
+        authenticate = KnownClients(client_ca, self._clock).user if client_ca is not None else None
         auth = DelegatedAuth(
-            self._client, self._clock, settings.anonymous_auth, settings.authentication_token_webhook, who
+            self._client, self._clock, settings.anonymous_auth, settings.authentication_token_webhook, authenticate
         )
         self._https = HttpsServer(
             Guard(Pages(agent, self._stats), auth, settings.hostname),
@@ -117,7 +119,7 @@ class KubeletService:
             settings.port,
             self._certificate.certificate,
             self._certificate.key,
-            client_ca_files=(authorities,) if authorities is not None else (),
+            client_ca_files=(client_ca,) if client_ca is not None else (),
             any_certificate=True,
             handshakes=settings.handshakes,
         )

@@ -31,13 +31,15 @@ CONFIGURATION = Path(__file__).with_name("config.yaml")
 
 
 def flag(default: Any, help: str, *limits: int) -> Any:
-    """A field that is also a flag, with the same name, type and default. `limits`: the least and the highest number."""
+    """Returns a field that is also a flag, with the same name, type and default. `limits`: the least and the highest
+    number.
+    """
     return field(default=default, metadata={"help": help, "limits": limits})
 
 
 @dataclass(frozen=True, slots=True)
 class KubeletSettings:
-    """A field with the name of a flag has its value."""
+    """The kubelet's configuration. A field named after a flag holds that flag's value."""
 
     hostname: str
     kubeconfig: Path = Path("/var/lib/kubelet/kubeconfig")
@@ -81,7 +83,7 @@ class KubeletSettings:
     network_policy_socket: Path | None = flag(None, "where kube_proxy confirms the NetworkPolicies of new pods")
     pod_cidr: str = flag("", "podCIDR to use without waiting for the apiserver's")
     pod_log_dir: Path = flag(Path("/var/log/pods"), "where the containers' logs go")
-    #: The folder that /logs/ shows.
+    #: The directory that /logs/ shows.
     node_logs: Path = Path("/var/log")
     pod_manifest_path: Path | None = flag(None, "folder of static pods, or the manifest of one")
     resolv_conf: Path = flag(Path("/etc/resolv.conf"), "the resolver configuration pods with dnsPolicy Default get")
@@ -182,7 +184,7 @@ def _limits(known: FlagSet) -> None:
 
 
 def from_flags(values: Values, hostname: str) -> KubeletSettings:
-    """Raises ValueError with one sentence that names the flag."""
+    """Validates the parsed flags and builds the settings. Raises ValueError that names the flag."""
     if not values["kubeconfig"]:
         raise ValueError("--kubeconfig is required: the file that says how to reach the apiserver")
     if bool(values["tls-cert-file"]) != bool(values["tls-private-key-file"]):

@@ -1,4 +1,4 @@
-"""In which order pods end when the machine goes down, and how long they have for it (KEP-2000, KEP-2712). Pure."""
+"""The order and grace periods of pods in a graceful node shutdown (KEP-2000, KEP-2712). Pure."""
 
 from bisect import bisect_right
 from collections.abc import Iterable, Mapping, Sequence
@@ -13,7 +13,9 @@ Periods = Sequence[tuple[int, int]]
 
 
 def from_flags(whole: float, critical: float, by_priority: Mapping[str, str]) -> Periods:
-    """Raises ValueError that names the flag."""
+    """Converts the --shutdown-grace-period flags to (priority, seconds) pairs. Raises ValueError that
+    names the flag.
+    """
     if by_priority and (whole or critical):
         raise ValueError(f"{_FLAG}-by-pod-priority: cannot be given together with {_FLAG}")
     if any(seconds < 0 or 0 < seconds < 1 for seconds in (whole, critical)):
@@ -29,7 +31,7 @@ def from_flags(whole: float, critical: float, by_priority: Mapping[str, str]) ->
 
 
 def turns(periods: Periods, pods: Iterable[Pod]) -> list[tuple[int, list[Pod]]]:
-    """Seconds and pods, the first to end first. Pods below the least priority end with the first."""
+    """Returns (grace seconds, pods) groups in shutdown order. Pods below the lowest priority join the first group."""
     found: list[tuple[int, list[Pod]]] = [(seconds, []) for _, seconds in periods]
     least = [priority for priority, _ in periods]
     for pod in pods:

@@ -67,7 +67,7 @@ class NodeStopper:
             self._say(f"pod {reference['namespace']}/{reference['name']}: {reason}: {message}")
 
     async def stop(self, known: list[Pod]) -> bool:
-        """Stops regular pods, then critical ones, such as storage drivers. Raises RuntimeFailure if listing fails."""
+        """Stops regular pods, then critical ones, such as storage drivers. Raises `RuntimeFailure` if listing fails."""
         found = [recover_pod(sandbox.labels, {}) for sandbox in await self._runtime.list_sandboxes()]
         found += [recover_pod(item.labels, item.annotations) for item in await self._runtime.list_containers()]
         pods = {pod.uid: pod for pod in found if pod.uid}

@@ -1,4 +1,4 @@
-"""Keeps the disk in order: rotates the logs of running containers, and removes unused images when space runs out."""
+"""Container log rotation and image garbage collection."""
 
 import asyncio
 import gzip
@@ -26,6 +26,8 @@ COMPRESSED = ".gz"
 
 
 class Storekeeper:
+    """Rotates container logs and garbage-collects unused images."""
+
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
         self._clock = agent.clock
@@ -57,22 +59,22 @@ class Storekeeper:
 
     async def collect_images(self) -> None:
         settings = self._agent.settings
-        complaint = ""
+        warning = ""
         while True:
             await self._clock.sleep(IMAGE_PERIOD)
-            before, complaint = complaint, ""
+            before, warning = warning, ""
             try:
-                complaint = await self._collect(settings.image_gc_high_threshold, settings.image_gc_low_threshold)
-                if complaint:
-                    self._agent.event(WARNING, "FreeDiskSpaceFailed", complaint)
+                warning = await self._collect(settings.image_gc_high_threshold, settings.image_gc_low_threshold)
+                if warning:
+                    self._agent.event(WARNING, "FreeDiskSpaceFailed", warning)
             except (OSError, RuntimeFailure) as error:
-                complaint = str(error)
+                warning = str(error)
                 log.warning("cannot collect unused images: %s", error)
-            if before and complaint:
-                self._agent.event(WARNING, "ImageGCFailed", complaint)
+            if before and warning:
+                self._agent.event(WARNING, "ImageGCFailed", warning)
 
     async def tidy(self) -> None:
-        """Called when the disk is nearly full: removes the remains of finished pods and all unused images."""
+        """Reclaims space under disk pressure: removes the containers of terminated pods and all unused images."""
         ended = (worker.forget_containers() for worker in self._agent.fleet.workers.values())
         await asyncio.gather(*ended, return_exceptions=True)  # the next ones may succeed
         try:
@@ -81,7 +83,14 @@ class Storekeeper:
             log.warning("cannot free disk space: %s", error)
 
     async def _collect(self, high: int, low: int) -> str:
-        """Removes unused images until `low` per cent, if `high` are taken, and old ones. Returns why it stays full."""
+        """Runs one pass of image garbage collection.
+
+        `high` and `low` are percentages of the image filesystem. If usage has reached `high`, deletes unused images,
+        least recently used first, down to `low`. Images unused for longer than imageMaximumGCAge are deleted at any
+        usage.
+
+        Returns a warning if too little was freed, otherwise "". Upstream: pkg/kubelet/images/image_gc_manager.go.
+        """
         settings, runtime, now = self._agent.settings, self._agent.runtime, self._clock.now()
         images = await runtime.list_images()
         await self._agent.image_access.prune({image.id for image in images}, now)
@@ -99,7 +108,7 @@ class Storekeeper:
             is_old = 0 < settings.image_maximum_gc_age < now - max(times[image.id])
             is_new = now - times[image.id][0] < settings.minimum_image_ttl_duration
             is_due = is_old or (freed < wanted and not is_new)
-            # Asked again, since a pod may have taken it while others were removed.
+            # Checked again, since a pod may have taken it while others were removed.
             if is_due and not (image.id in busy or image.pinned or only_here or await self._in_use([image])):
                 log.info("removing image %s, which nothing uses", image.id)
                 try:
@@ -119,7 +128,7 @@ class Storekeeper:
         )
 
     async def _in_use(self, images: list[cri.Image]) -> set[str]:
-        """The ids of those that containers have, also as volumes."""
+        """Returns the IDs of the images that containers use, including as image volumes."""
         containers = await self._agent.runtime.list_containers()
         used = {name for c in containers for name in (c.image_ref, c.image.image)}
         used.update(*(json.loads(c.annotations.get(VOLUME_IMAGES, "{}")).values() for c in containers))
@@ -127,7 +136,10 @@ class Storekeeper:
 
 
 def rename_large(path: Path, limit: int, stamp: int) -> Path | None:
-    """The log's new path if it is large, or would be if nobody had removed it: the runtime must reopen it then."""
+    """Renames a log that has reached `limit` bytes. Returns the new path, or None if no rotation is due.
+
+    The path is also returned if the log was deleted: in both cases the runtime must reopen it.
+    """
     rotated = path.with_name(f"{path.name}.{stamp}")
     try:
         if 0 <= limit <= path.stat().st_size:  # a negative limit is none
@@ -140,7 +152,7 @@ def rename_large(path: Path, limit: int, stamp: int) -> Path | None:
 def put_back(path: Path, rotated: Path) -> None:
     """Reverts `rename_large`, for when the runtime still writes to the old file."""
     try:
-        # Unlike a rename, this never replaces a new file: the runtime may have reopened the log, its answer lost.
+        # Unlike a rename, this never replaces a new file: the runtime may have reopened the log, its response lost.
         path.hardlink_to(rotated)
     except (FileExistsError, FileNotFoundError):
         return

@@ -1,4 +1,4 @@
-"""The resources that the node watches, and how much of each must stay free. Pure."""
+"""Eviction signals and thresholds, and parsing of the --eviction-* flags. Pure."""
 
 from collections.abc import Mapping
 from ctypes import c_float
@@ -52,7 +52,7 @@ class Threshold:
 
 @dataclass(frozen=True, slots=True)
 class Evictions:
-    """The settings for ending pods when the node is short of a resource."""
+    """The settings for node-pressure eviction."""
 
     #: Amounts by signal; pods cannot use this part of the node.
     hard: Mapping[str, str] = field(default_factory=dict)
@@ -65,7 +65,7 @@ class Evictions:
 
 
 def amount_of(text: str, capacity: int) -> int:
-    """Percentages are computed in 32 bits, as in upstream, so that the results are equal to the byte."""
+    """Resolves a quantity or a percentage of `capacity`. Percentages use float32, to match upstream to the byte."""
     if not text.endswith("%"):
         return Quantity.parse(text).value()
     return int(capacity * c_float(c_float(float(text[:-1])).value / 100).value)
@@ -79,7 +79,7 @@ def parse_hard(text: str) -> dict[str, str]:
 def thresholds(
     hard: Mapping[str, str], soft: str = "", graces: Mapping[str, str] | None = None, reclaims: str = ""
 ) -> tuple[Threshold, ...]:
-    """The thresholds from all --eviction-* flags. Raises ValueError that names the flag."""
+    """Returns the thresholds from all --eviction-* flags. Raises ValueError that names the flag."""
     minimum = _parse(reclaims, "eviction-minimum-reclaim", "=")
     waits = dict(graces or {})
     found = [Threshold(signal, amount, 0.0, minimum.get(signal, "")) for signal, amount in hard.items()]

@@ -25,7 +25,7 @@ ACTIONS = {
 
 
 class Cluster:
-    """The scheduler's requests. They raise StatusError, or httpx.HTTPError if the apiserver cannot be reached."""
+    """The scheduler's API calls. They raise StatusError, or httpx.HTTPError if the apiserver is unreachable."""
 
     def __init__(self, client: RestClient, recorders: Mapping[str, SeriesRecorder]) -> None:
         """`recorders`: by the `spec.schedulerName` of the pods for which it does something."""
@@ -33,7 +33,7 @@ class Cluster:
         self._recorders = recorders
 
     async def read(self, path: str) -> Obj:
-        """An object or a list, with all fields: informers only keep what the scheduler itself uses."""
+        """Fetches a full object or list; the informers keep only the fields that the scheduler uses."""
         found = await self._client.get(path)
         for one in found.get("items", [found]):
             one["metadata"].pop("managedFields", None)
@@ -45,17 +45,17 @@ class Cluster:
         await self._client.create(f"{pod.path}/binding", body)
 
     async def bind_volumes(self, bindings: Sequence[Binding], node: str) -> Sequence[Binding]:
-        """Called before `bind`: reserves volumes, and tells provisioners the node. Returns what was written.
+        """Pre-binds PVs, or sets the selected node on PVCs, before `bind`. Returns the written bindings.
 
-        StatusError 409 means that another write was faster: decide again.
+        StatusError 409 means a conflict: schedule the pod again.
         """
         written: list[Binding] = []
         for binding in bindings:
             claim, volume = binding.claim.metadata, binding.volume
             if volume is None:
                 body: Obj = {"metadata": {"uid": claim.uid, "annotations": {SELECTED_NODE: node}}}
-                answer = await self._client.patch(binding.claim.path, body, MERGE)
-                written.append(Binding(binding.claim, None, int(answer["metadata"]["resourceVersion"])))
+                response = await self._client.patch(binding.claim.path, body, MERGE)
+                written.append(Binding(binding.claim, None, int(response["metadata"]["resourceVersion"])))
                 continue
             written.append(binding)
             if volume.spec.claimRef is not None and volume.spec.claimRef.uid == claim.uid:
@@ -68,35 +68,35 @@ class Cluster:
         return written
 
     async def reserve_devices(self, reservations: Sequence[Reservation], pod: Pod, now: float) -> list[ResourceClaim]:
-        """Called before `bind`: writes which devices claims get, and that the pod uses them. Returns these claims.
+        """Writes allocation and reservedFor to ResourceClaims before `bind`. Returns the updated claims.
 
-        StatusError 409 means that another write was faster: decide again.
+        StatusError 409 means a conflict: schedule the pod again.
         """
         claims = []
-        for one in reservations:
-            claim = one.claim
-            if one.extended is not None:
+        for reservation in reservations:
+            claim = reservation.claim
+            if reservation.extended is not None:
                 own_path = f"/apis/resource.k8s.io/v1/namespaces/{pod.metadata.namespace}/resourceclaims"
-                claim = convert(await self._client.create(own_path, one.extended.body), ResourceClaim)
+                claim = convert(await self._client.create(own_path, reservation.extended.body), ResourceClaim)
             meta, path = claim.metadata, claim.path
             head: Obj = {"uid": meta.uid}
             status: Obj = {"reservedFor": [to_builtins(Consumer("pods", pod.metadata.name, pod.metadata.uid))]}
-            if one.allocation is not None:
+            if reservation.allocation is not None:
                 head["resourceVersion"] = meta.resourceVersion
                 if FINALIZER not in meta.finalizers:
                     body = {"metadata": {**head, "finalizers": [FINALIZER]}}
-                    answer = await self._client.patch(path, body, STRATEGIC)
-                    head["resourceVersion"] = answer["metadata"]["resourceVersion"]
-                status["allocation"] = {**one.allocation, "allocationTimestamp": timestamps.format(now)}
-            answer = await self._client.patch(f"{path}/status", {"metadata": head, "status": status}, STRATEGIC)
-            if one.extended is not None:  # last: on a node with a device plugin, the pod needs no claim
-                own = {"requestMappings": one.extended.mappings, "resourceClaimName": meta.name}
+                    response = await self._client.patch(path, body, STRATEGIC)
+                    head["resourceVersion"] = response["metadata"]["resourceVersion"]
+                status["allocation"] = {**reservation.allocation, "allocationTimestamp": timestamps.format(now)}
+            response = await self._client.patch(f"{path}/status", {"metadata": head, "status": status}, STRATEGIC)
+            if reservation.extended is not None:  # last: on a node with a device plugin, the pod needs no claim
+                own = {"requestMappings": reservation.extended.mappings, "resourceClaimName": meta.name}
                 await self._patch_status(pod, {"extendedResourceClaimStatus": own})
-            claims.append(convert(answer, ResourceClaim))
+            claims.append(convert(response, ResourceClaim))
         return claims
 
     async def release_devices(self, claim: ResourceClaim) -> None:
-        """Takes the devices from a claim that nobody uses, so that it can get others. One of ours is deleted."""
+        """Deallocates an unused ResourceClaim so that it can be reallocated. Deletes an extended-resource claim."""
         if EXTENDED in claim.metadata.annotations:
             body = {"metadata": {"uid": claim.metadata.uid, "$deleteFromPrimitiveList/finalizers": [FINALIZER]}}
             await self._client.patch(claim.path, body, STRATEGIC)
@@ -107,7 +107,7 @@ class Cluster:
         await self._client.patch(f"{claim.path}/status", {"metadata": head, "status": status}, MERGE)
 
     async def mark_unschedulable(self, pod: Pod, message: str, now: float, reason: str = "Unschedulable") -> None:
-        """Writes only if there is something new, since each write wakes all clients that watch pods.
+        """Sets PodScheduled=False, unless it is up to date: each write wakes all pod watchers.
 
         `reason`: Unschedulable, or SchedulerError if there was a node and something went wrong.
         """
@@ -124,6 +124,7 @@ class Cluster:
         await self._patch_status(pod, {"nominatedNodeName": node or None})
 
     async def evict(self, victim: Pod, by: Pod, now: float) -> None:
+        """Sets the DisruptionTarget condition on a preemption victim and deletes it."""
         message = f"{by.spec.schedulerName}: preempting to accommodate a higher priority pod"
         meta, reason = victim.metadata, "PreemptionByScheduler"
         status = disruption(victim.status.conditions, meta.generation, reason, message, now)
@@ -135,7 +136,7 @@ class Cluster:
         await self._client.patch(f"{pod.path}/status", body, STRATEGIC)
 
     def event(self, pod: Pod, type: str, reason: str, message: str, by: Pod | None = None) -> None:
-        """`by` is the pod that caused it."""
+        """Records an Event about `pod`. `by` is the pod that caused it, such as a preemptor."""
         related = reference_to("v1", "Pod", by.metadata) if by is not None else None
         about = reference_to("v1", "Pod", pod.metadata)
         recorder = self._recorders[(by or pod).spec.schedulerName]

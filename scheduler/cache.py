@@ -18,7 +18,7 @@ from scheduler.views import Node
 
 @dataclass(frozen=True, slots=True)
 class Nomination:
-    """Room is being made for `pod` on `node`: `victims` (uids) are being deleted."""
+    """A pod's nominated node, with the UIDs of the preemption victims being deleted there."""
 
     node: str
     pod: PodInfo
@@ -27,6 +27,8 @@ class Nomination:
 
 @dataclass(slots=True)
 class Cache:
+    """The scheduler cache: nodes with their bound, assumed and nominated pods."""
+
     table: NodeTable = field(default_factory=NodeTable)
     placed: dict[str, tuple[str, PodInfo]] = field(default_factory=dict)  # pod uid -> (node name, pod)
     assumed: set[str] = field(default_factory=set)  # uids whose binding the watch has not shown yet
@@ -42,7 +44,7 @@ class Cache:
         self.tallies = Tallies(self.table, self._candidates)
 
     def _candidates(self, question: Question) -> Iterator[tuple[str, PodInfo]]:
-        """Each new ReplicaSet brings a question, so only the pods with the rarest of its labels are looked at."""
+        """Returns only the pods with the query's rarest label, since each new ReplicaSet brings a new query."""
         fewest = min([self.placed, *(self._labelled.get(label, ()) for label in question.labels.items())], key=len)
         return map(self.placed.__getitem__, fewest)
 
@@ -64,7 +66,7 @@ class Cache:
             self.table.remove_node(name)
 
     def set_pod(self, pod: PodInfo) -> bool:
-        """A bound pod from the watch, which replaces an assumption. Returns whether it counts differently now."""
+        """Adds or updates a bound pod, replacing an assumed pod. Returns whether the change affects scheduling."""
         node = pod.pod.spec.nodeName
         assert node, f"{pod.key} is not bound"
         self.assumed.discard(pod.uid)
@@ -99,7 +101,10 @@ class Cache:
                 self.remove_pod(self._expected.pop().pod.uid)
 
     def counts(self, question: Question) -> list[Ints]:
-        """As `Tallies.ask`. If nominated pods match, then also without them: they may never come."""
+        """Returns per-node counts of matching pods.
+
+        If nominated pods match, a second array excludes them, since they may never be bound.
+        """
         counts, rows = self.tallies.ask(question), self.table.rows
         expected = [rows[one.node] for one in self._expected if one.node in rows and question.matches(one.pod)]
         if not expected:
@@ -110,7 +115,7 @@ class Cache:
         return [counts, certain]
 
     def used_below(self, priority: int, resource: str) -> Ints:
-        """By row: how much the pods of a lower priority request; for "pods", their number."""
+        """Returns per node the total request of pods below `priority`; for the resource "pods", their number."""
 
         def amount(pod: PodInfo) -> int:
             return pod.priority < priority and (resource == "pods" or pod.requests.get(resource, 0))

@@ -24,7 +24,7 @@ LEAST_FORGOTTEN = 1000
 
 
 class Interner(Generic[T]):
-    """Maps words to small numbers, `known` ones from 0 on."""
+    """Assigns small integer IDs to values, starting at 0 with the `known` values."""
 
     def __init__(self, *known: T) -> None:
         self.words = list(known)
@@ -38,11 +38,13 @@ class Interner(Generic[T]):
         return known
 
     def find(self, word: T) -> int:
-        """-2 for an unknown word; no column contains this value, not even for ABSENT."""
+        """Returns a value's ID, or -2 if it is unknown. No column contains -2, not even for ABSENT."""
         return self._numbers.get(word, -2)
 
 
 class NodeTable:
+    """Columnar node state: one row per node, one array per attribute."""
+
     def __init__(self) -> None:
         self.names: list[str] = []
         self.rows: dict[str, int] = {}
@@ -103,7 +105,7 @@ class NodeTable:
         self._begin_generation()
 
     def set_images(self, row: int, node: Node | None) -> None:
-        """Also replaces the node."""
+        """Stores the Node in `row` and updates the index of its container images."""
         old, self.nodes[row] = self.nodes[row], node
         for image in old.status.images if old is not None else ():
             for name in image.names or ():
@@ -117,7 +119,7 @@ class NodeTable:
         self.image_scores.clear()
 
     def remove_node(self, name: str) -> None:
-        """The usage of its pods must have been subtracted."""
+        """Removes a node. The usage of its pods must already have been subtracted."""
         row = self.rows.pop(name)
         self.live[row] = False
         self.set_images(row, None)
@@ -132,7 +134,7 @@ class NodeTable:
         self._begin_generation()
 
     def only(self, name: str) -> "NodeTable":
-        """A table with this node alone, as it is now, for plugins that judge each node on its own."""
+        """Returns a snapshot table with only this node, for plugins that evaluate each node independently."""
         row, one = self.rows[name], NodeTable()
 
         def its(column: Any, dtype: type) -> Any:
@@ -224,7 +226,7 @@ class NodeTable:
         return found
 
     def named(self, names: Iterable[str]) -> Mask:
-        """Unknown names are left out."""
+        """Returns a mask of the named nodes, ignoring unknown names."""
         return self.mask(self.rows[name] for name in names if name in self.rows)
 
     def labels_of(self, row: int) -> dict[str, str]:
@@ -240,7 +242,7 @@ class NodeTable:
         return self._labelled[key].get(value, frozenset())
 
     def places(self, key: str) -> Ints:
-        """By row the number of the node's domain: all with one value of the label `key` share it; 0: no value."""
+        """Returns each node's topology domain ID for the label `key`; 0 for nodes without the label."""
         found = self._places.get(key)
         if found is None:
             found = self._places[key] = self.label(key) + 1

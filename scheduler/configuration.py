@@ -1,6 +1,6 @@
-"""What a KubeSchedulerConfiguration says beside flags: profiles with plugins and their arguments, the backoff of pods.
+"""Parses a KubeSchedulerConfiguration: profiles, plugins and their arguments, and pod backoff.
 
-`config.yaml` is its schema, and refuses what upstream's scheduler refuses.
+`config.yaml` is its schema, and rejects what upstream's scheduler rejects.
 """
 
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from serving.config_file import judged
 
 
 def read(config: Obj, known: Obj) -> tuple[Choices, tuple[float, float], Sequence[Extender]]:
-    """Also the first and the longest backoff. Raises ValueError."""
+    """Returns the profiles, the (initial, maximum) backoff in seconds, and the extenders. Raises ValueError."""
     try:
         extenders = [Extender(one) for one in sorted(config["extenders"], key=lambda one: one["ignorable"])]
     except (ValueError, KubeConfigError) as error:

@@ -1,4 +1,4 @@
-"""Which pods are spread over nodes and zones by default: those that a new pod's Services and controller select.
+"""Derives the selector for default topology spread constraints from a pod's Services and controller.
 
 Upstream's pkg/scheduler/framework/plugins/helper/spread.go has the same rule. Other controllers, such as Jobs, do not
 count.
@@ -17,7 +17,7 @@ class Meta(BriefMeta, frozen=True):
 
 
 class Spec(Struct, frozen=True):
-    """`selector` has labels in Services and ReplicationControllers, otherwise the form of a LabelSelector."""
+    """A spec's selector: a label map in Services and ReplicationControllers, otherwise a LabelSelector."""
 
     selector: Obj = {}
 
@@ -36,7 +36,7 @@ class DefaultSelectors:
             informer.add_index("uid", lambda one: [one.metadata.uid])
 
     def of_pod(self, pod: PodInfo) -> LabelSelector:
-        """Empty if nothing selects the pod."""
+        """Returns the merged selector of the pod's Services and controller; empty if there are none."""
         meta = pod.pod.metadata
         owner = next((one.uid for one in meta.ownerReferences if one.controller), "")
         labels: dict[str, str] = {}

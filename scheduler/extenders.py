@@ -1,7 +1,6 @@
-"""Extenders: programs that the configuration names and that have a say about pods, over HTTP.
+"""Scheduler extenders: HTTP webhooks that filter and score nodes, review preemption victims, and may bind pods.
 
-They exclude and rank nodes, choose whom a more important pod displaces, and may bind pods themselves. The protocol is
-that of `k8s.io/kube-scheduler/extender/v1`, where answers may write the names of their fields in any case.
+The protocol is `k8s.io/kube-scheduler/extender/v1`; field names in responses are case-insensitive.
 """
 
 import asyncio
@@ -40,11 +39,11 @@ MAX_RESPONSE_BYTES = 16 << 20
 
 
 class ExtenderError(ValueError):
-    """The pod has to be decided again later; the text says why."""
+    """An extender call failed; the pod is retried later."""
 
 
 class Opinion:
-    """What extenders say of nodes, as a plugin: the reason for each node that they exclude, which may be ""; scores."""
+    """The extenders' results as a plugin: a reason (possibly "") for each rejected node, and scores."""
 
     name = "Extender"
 
@@ -65,25 +64,25 @@ class Opinion:
 
 
 class Extender:
-    """One of `extenders` in the configuration. Raises ValueError and KubeConfigError."""
+    """The HTTP client for one configured extender. The constructor raises ValueError and KubeConfigError."""
 
-    def __init__(self, said: Obj) -> None:
-        self.said = said
-        self._managed = {one["name"] for one in said["managedResources"]}
-        self._seconds = durations.parse_duration(said["httpTimeout"]) or 5.0
-        tls = said["tlsConfig"]
-        authority, certificate, key = (_pem(tls, name) for name in ("ca", "cert", "key"))
-        trusts_all = tls["insecure"] or (said["enableHTTPS"] and authority is None)
-        server = KubeConfig(said["urlPrefix"], authority, certificate, key, insecure=trusts_all)
+    def __init__(self, config: Obj) -> None:
+        self.said = config
+        self._managed = {one["name"] for one in config["managedResources"]}
+        self._seconds = durations.parse_duration(config["httpTimeout"]) or 5.0
+        tls = config["tlsConfig"]
+        ca, certificate, key = (_pem(tls, name) for name in ("ca", "cert", "key"))
+        trusts_all = tls["insecure"] or (config["enableHTTPS"] and ca is None)
+        server = KubeConfig(config["urlPrefix"], ca, certificate, key, insecure=trusts_all)
         self._client = RestClient(replace(server, tls_server_name=tls["serverName"]))
 
     def is_for(self, pod: Pod, verb: str) -> bool:
         amounts = [one.resources for one in (*pod.spec.containers, *pod.spec.initContainers)]
-        asked = {name for one in amounts for name in (*one.requests, *one.limits)}
-        return bool(self.said[verb]) and (not self._managed or not self._managed.isdisjoint(asked))
+        requested = {name for one in amounts for name in (*one.requests, *one.limits)}
+        return bool(self.said[verb]) and (not self._managed or not self._managed.isdisjoint(requested))
 
     async def ask(self, verb: str, body: Obj, read: Callable[[Any], T]) -> T:
-        """What `read` makes of the answer, whose names are in lower case. Raises ExtenderError."""
+        """Calls the extender and returns its response, parsed by `read` with lower-cased keys. Raises ExtenderError."""
         action, head = self.said[verb], {"Content-Type": "application/json"}
         url = f"{self.said['urlPrefix'].rstrip('/')}/{action}"
         try:
@@ -92,10 +91,10 @@ class Extender:
                 limit = MAX_RESPONSE_BYTES + 4 * len(content)
                 reply = await self._client.request("POST", f"/{action}", content=content, headers=head, max_bytes=limit)
             if (code := reply.status) == 200:
-                answer = _lowered(json.loads(reply.content))
-                if isinstance(answer, dict) and answer.get("error"):
-                    raise ExtenderError(answer["error"])
-                return read(answer)
+                response = _lowered(json.loads(reply.content))
+                if isinstance(response, dict) and response.get("error"):
+                    raise ExtenderError(response["error"])
+                return read(response)
         except StatusError as error:
             code = error.code
         except ExtenderError:
@@ -110,7 +109,7 @@ class Extender:
 
     @contextmanager
     def if_needed(self) -> Iterator[None]:
-        """Around what may fail if the extender is `ignorable`."""
+        """Logs and suppresses ExtenderError if the extender is `ignorable`."""
         try:
             yield
         except ExtenderError as error:
@@ -120,7 +119,7 @@ class Extender:
 
 
 class Extenders:
-    """Those of the configuration, asked one after the other."""
+    """All configured extenders, called in order."""
 
     def __init__(self, cluster: Cluster, every: Sequence[Extender]) -> None:
         self._cluster, self._every = cluster, every
@@ -129,12 +128,14 @@ class Extenders:
         return any(one.is_for(pod.pod, verb) for one in self._every for verb in ("filterVerb", "prioritizeVerb"))
 
     async def judge(self, pod: PodInfo, table: NodeTable, nodes: Sequence[str]) -> tuple[Opinion, Opinion]:
-        """What they say of the pod on `nodes`, and the part of it that the end of other pods cannot change."""
+        """Calls the filter and prioritize verbs. Returns the full result, and the part that preemption
+        cannot change.
+        """
         whole, shown = await self._cluster.read(pod.pod.path), dict[str, Obj]()
         if not all(one.said["nodeCacheCapable"] for one in self._every):
             listed = await self._cluster.read("/api/v1/nodes?resourceVersion=0")
             shown = {one["metadata"]["name"]: one for one in listed["items"]}
-        kept, failed, lasting = list(nodes), dict[str, str](), dict[str, str]()
+        kept, failed, unresolvable = list(nodes), dict[str, str](), dict[str, str]()
 
         async def ask(one: Extender, verb: str, read: Callable[[Any], T]) -> T:
             body: Obj = {"Pod": whole, "Nodes": None, "NodeNames": kept}
@@ -150,7 +151,7 @@ class Extenders:
             if unknown := set(names).difference(kept):
                 raise ExtenderError(f'an extender lets the node "{min(unknown)}" pass, about which it was not asked')
             failed.update(answer.get("failednodes", {}))
-            lasting.update(answer.get("failedandunresolvablenodes", {}))
+            unresolvable.update(answer.get("failedandunresolvablenodes", {}))
             return list(names)
 
         for one in self._every:
@@ -168,16 +169,16 @@ class Extenders:
                     scores = {node: score + factor * given.get(node, 0) for node, score in scores.items()}
                 except ExtenderError as error:
                     log.info("an extender gives no scores: %s", error)
-        refused = {node: lasting.get(node, failed.get(node, "")) for node in table.rows if node not in scores}
-        for_ever = {node: "" for node in refused.keys() & nodes if node in lasting or node not in failed}
-        return Opinion(refused, scores), Opinion(for_ever, {})
+        rejected = {node: unresolvable.get(node, failed.get(node, "")) for node in table.rows if node not in scores}
+        for_ever = {node: "" for node in rejected.keys() & nodes if node in unresolvable or node not in failed}
+        return Opinion(rejected, scores), Opinion(for_ever, {})
 
-    async def displace(self, pod: PodInfo, found: Sequence[Preemption], cache: Cache) -> Sequence[Preemption]:
-        """Which of the nodes and victims they agree to."""
-        for one in self._every:
-            if not found or not one.is_for(pod.pod, "preemptVerb"):
+    async def displace(self, pod: PodInfo, candidates: Sequence[Preemption], cache: Cache) -> Sequence[Preemption]:
+        """Calls the preempt verb and returns the candidate nodes and victims that the extenders accept."""
+        for extender in self._every:
+            if not candidates or not extender.is_for(pod.pod, "preemptVerb"):
                 continue
-            is_brief, is_ignorable = one.said["nodeCacheCapable"], one.said["ignorable"]
+            is_brief, is_ignorable = extender.said["nodeCacheCapable"], extender.said["ignorable"]
 
             def agreed(answer: Obj, is_ignorable: bool = is_ignorable) -> list[Preemption]:
                 left = []
@@ -188,21 +189,21 @@ class Extenders:
                         raise ExtenderError(f'expected at least one victim pod on node "{node}"')
                 return left
 
-            with one.if_needed():
+            with extender.if_needed():
                 body: Obj = {"Pod": await self._cluster.read(pod.pod.path)}
                 body |= {"NodeNameToVictims": None, "NodeNameToMetaVictims": None}
                 victims = body["NodeNameToMetaVictims" if is_brief else "NodeNameToVictims"] = {}
-                for each in found:
+                for each in candidates:
                     pods = [
                         {"UID": other.uid} if is_brief else await self._cluster.read(other.pod.path)
                         for other in each.victims
                     ]
                     victims[each.node] = {"Pods": pods, "NumPDBViolations": each.protected}
-                found = await one.ask("preemptVerb", body, agreed)
-        return found
+                candidates = await extender.ask("preemptVerb", body, agreed)
+        return candidates
 
     async def bind(self, pod: Pod, node: str) -> bool:
-        """Whether one of them has bound the pod."""
+        """Lets an extender bind the pod. Returns whether any did."""
         meta = pod.metadata
         body = {"PodName": meta.name, "PodNamespace": meta.namespace, "PodUID": meta.uid, "Node": node}
         for one in self._every:

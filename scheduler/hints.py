@@ -1,4 +1,4 @@
-"""Which waiting pods are tried again when another pod comes to a node or leaves it (KEP-4247)."""
+"""Queueing hints: which unschedulable pods to retry when a pod is added to or removed from a node (KEP-4247)."""
 
 from scheduler import selectors
 from scheduler.plugins.node_choice import conflict
@@ -11,7 +11,7 @@ MOST_COMPARED = 50
 
 
 def concerns(other: PodInfo, waiting: Waiting, labels_of: NamespaceLabels) -> bool:
-    """False only if the filters in `queue.SELECTIVE` say the same with and without `other`. Counts the call."""
+    """Returns whether `other` may change the result of a `queue.SELECTIVE` filter for a queued pod. Counts the call."""
     waiting.compared += 1
     pod, spec, meta = waiting.pod, waiting.pod.pod.spec, other.pod.metadata
     spread = spec.topologySpreadConstraints if meta.namespace == pod.pod.metadata.namespace else ()

@@ -182,6 +182,6 @@ def bincount(numbers: Column, weights: Column | None = None, minlength: int = 0)
 
 
 def errstate(**kinds: str) -> Any:
-    """Lists raise no warnings; if numpy is not imported, there are only lists."""
+    """Returns `numpy.errstate`, or a no-op context if numpy is not imported, since lists raise no warnings."""
     numpy = sys.modules.get("numpy")
     return nullcontext() if numpy is None else numpy.errstate(**kinds)

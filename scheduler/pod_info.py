@@ -40,7 +40,7 @@ class PodInfo:
 
     @cached_property
     def shape(self) -> bytes | None:
-        """Pods with the same shape pass and score alike on each node, except for rules about other pods.
+        """The pod's equivalence key: pods with equal keys filter and score alike, except for inter-pod rules.
 
         None if more matters than the node: volumes, devices, host ports.
         """
@@ -60,7 +60,7 @@ class PodInfo:
 
     @cached_property
     def images(self) -> tuple[str, ...]:
-        """Those of all containers and image volumes, with the tag `latest` where none is named."""
+        """The images of all containers and image volumes; the tag defaults to `latest`."""
         spec = self.pod.spec
         names = [one.image for one in (*spec.initContainers, *spec.containers)]
         names += [one.image.reference for one in spec.volumes if one.image is not None]
@@ -80,7 +80,7 @@ class PodInfo:
 
     @cached_property
     def own_claims(self) -> frozenset[str]:
-        """Those of `claims` that are created for this pod alone."""
+        """The keys of the PVCs for the pod's generic ephemeral volumes."""
         meta = self.pod.metadata
         names = (volume.name for volume in self.pod.spec.volumes if volume.ephemeral is not None)
         return frozenset(f"{meta.namespace}/{meta.name}-{name}" for name in names)
@@ -93,10 +93,9 @@ class PodInfo:
 
     @cached_property
     def wishes(self) -> list[tuple[tuple[object, ...], PodTerm, float | None]]:
-        """The terms with which a placed pod affects others: a key that pods of the same template share, the term, its
-        weight.
+        """The pod's affinity and anti-affinity terms as (key, term, weight).
 
-        A term without a weight always excludes other pods.
+        Pods of one template share the key. The weight is None for required anti-affinity.
         """
         affinity = self.pod.spec.affinity
         if affinity is None:
@@ -107,7 +106,7 @@ class PodInfo:
         return [((weight, *self.term_key(term)), term, weight) for term, weight in found]
 
     def term_key(self, term: PodTerm) -> tuple[object, ...]:
-        """Everything that determines which pods match a term of this pod."""
+        """Returns a cache key of everything that determines which pods match an affinity term of this pod."""
         return self.pod.metadata.namespace, msgspec.json.encode(term)
 
     @cached_property
@@ -123,7 +122,7 @@ def required(affinity: Affinity | None, anti: bool) -> Sequence[PodTerm]:
 
 
 def preferred(affinity: Affinity | None) -> Iterator[tuple[PodTerm, float]]:
-    """With their weights, which are negative for anti-affinity."""
+    """Yields the preferred pod affinity terms with their weights, which are negative for anti-affinity."""
     for part, sign in ((affinity.podAffinity, 1.0), (affinity.podAntiAffinity, -1.0)) if affinity else ():
         for one in part.preferredDuringSchedulingIgnoredDuringExecution if part else ():
             yield one.podAffinityTerm, sign * one.weight

@@ -1,4 +1,4 @@
-"""If a pod fits nowhere: finds the node on which deleting pods of lower priority does the least harm.
+"""Preemption: finds the node where deleting lower-priority pods makes an unschedulable pod fit with the least harm.
 
 The order is that of upstream's DefaultPreemption: the fewest victims that PodDisruptionBudgets protect, then the lowest
 maximum priority, then the smallest sum of priorities, then the latest start. Pods that need not be deleted after all
@@ -30,6 +30,8 @@ _SHIFT = 2**31
 
 @dataclass(frozen=True, slots=True)
 class Preemption:
+    """A preemption candidate: a node and the victims on it."""
+
     node: str
     victims: Sequence[PodInfo]
     #: How many of the victims a PodDisruptionBudget protects.
@@ -37,7 +39,9 @@ class Preemption:
 
 
 def hindrance(pod: PodInfo, cache: Cache, profile: Profile) -> str:
-    """Why the pod may not preempt others: its policy, or victims that end on a node that it can use; "" if it may."""
+    """Returns why the pod may not preempt, or "": its preemptionPolicy, or victims terminating on its
+    nominated node.
+    """
     if pod.pod.spec.preemptionPolicy == "Never":
         return "not eligible due to preemptionPolicy=Never."
     nomination = cache.nominated.get(pod.uid)
@@ -56,7 +60,7 @@ def hindrance(pod: PodInfo, cache: Cache, profile: Profile) -> str:
 
 
 def lacks_room(pod: PodInfo, cache: Cache, profile: Profile) -> bool:
-    """Whether each node that the pod may use is too full, even without all pods that it may preempt."""
+    """Returns whether every eligible node lacks resources for the pod, even after all possible preemption."""
     if profile.fit is None:
         return False
     preempts = profile.preempts and pod.pod.spec.preemptionPolicy != "Never"
@@ -67,7 +71,7 @@ def lacks_room(pod: PodInfo, cache: Cache, profile: Profile) -> bool:
 
 
 def best(found: Sequence[Preemption]) -> tuple[Preemption | None, str]:
-    """Also what upstream says of it."""
+    """Returns the least disruptive preemption candidate, or None, with upstream's message."""
     if not found:
         return None, "no candidate node for preemption"
     one = min(found, key=_cost)
@@ -75,12 +79,12 @@ def best(found: Sequence[Preemption]) -> tuple[Preemption | None, str]:
 
 
 def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tuple[Sequence[Preemption], str]:
-    """Possible nodes; or what upstream says of each node. Changes the cache while it tries, and restores it before it
-    returns.
+    """Returns the preemption candidates, and upstream's message about the rejected nodes.
 
-    As upstream, it compares a part of the nodes, and more if all have protected victims.
+    Modifies the cache during the dry run and restores it. Like upstream, it examines a subset of the nodes, and more if
+    all candidates violate a PodDisruptionBudget.
     """
-    found: list[Preemption] = []
+    candidates: list[Preemption] = []
     reasons: Counter[str] = Counter()
     args = profile.arguments["DefaultPreemption"]
     share = len(cache.table) * args.get("minCandidateNodesPercentage", 10) // 100
@@ -95,16 +99,16 @@ def find(pod: PodInfo, cache: Cache, profile: Profile, budgets: Budgets) -> tupl
         if not isinstance(chosen, Preemption):
             reasons.update(chosen)
             continue
-        found.append(chosen)
+        candidates.append(chosen)
         is_harmless |= not chosen.protected
-        if is_harmless and len(found) >= enough:
+        if is_harmless and len(candidates) >= enough:
             break
     counted = ", ".join(sorted(f"{n} {text}" for text, n in reasons.items() if n))
-    return found, f"0/{len(cache.table)} nodes are available: {counted}."
+    return candidates, f"0/{len(cache.table)} nodes are available: {counted}."
 
 
 def _may_help(pod: PodInfo, table: NodeTable, profile: Profile) -> Mask:
-    """The nodes where the end of other pods may change a verdict."""
+    """Returns a mask of the nodes where removing pods may make the pod fit."""
     mask = feasible(pod, table, profile.lasting_filters)
     for plugin in profile.domain_filters:
         for reason, failed in plugin.filter(pod, table).reasons.items():
@@ -121,8 +125,8 @@ def _on_node(
     for other in lower:
         cache.remove_pod(other.uid)
     try:
-        if refusal := _refusal(node, pod, cache, profile):
-            return refusal
+        if reasons := _refusal(node, pod, cache, profile):
+            return reasons
         lower.sort(key=_importance)
         protected = _protected(lower, budgets)
         victims = []

@@ -35,14 +35,16 @@ class QueuePlace(Enum):
 
 @dataclass(slots=True)
 class Waiting:
+    """A pod in the scheduling queue, with its attempts and backoff. Upstream: QueuedPodInfo."""
+
     pod: PodInfo
     arrived: float
     active_since: float | None = None  # when nothing held it back for the first time
     attempts: int = 0
     place: QueuePlace | None = None
     ready_at: float = 0.0
-    explained_at: float = -inf  # when a whole decision last refused it, if it has not changed since
-    blocked_by: frozenset[str] = frozenset()  # plugins whose verdict kept it out
+    explained_at: float = -inf  # when a full cycle last rejected it, if unchanged since
+    blocked_by: frozenset[str] = frozenset()  # the plugins that rejected it
     events_seen: int | None = None  # how many there were when it was popped; None if it has changed since
     compared: int = 0  # with so many pods that came or went, since its last attempt
     ticket: int = 0  # number of its newest heap entry; older ones are ignored
@@ -61,7 +63,7 @@ class SchedulingQueue:
     _tickets: "count[int]" = field(default_factory=lambda: count(1))
 
     def set_pod(self, pod: PodInfo, now: float) -> None:
-        """A new or changed pod without a node, from the watch. A changed one may fit now."""
+        """Adds or updates an unscheduled pod. An unschedulable pod is retried if its spec or labels changed."""
         known = self.waiting.setdefault(pod.uid, Waiting(pod, now))
         changed = known.pod.pod.spec != pod.pod.spec or known.pod.pod.metadata.labels != pod.pod.metadata.labels
         known.pod = pod
@@ -76,7 +78,7 @@ class SchedulingQueue:
             self._put(found, None)
 
     def pop(self, now: float) -> Waiting | None:
-        """The next pod to decide, None if none is ready."""
+        """Returns the next pod to schedule, or None if no pod is ready."""
         while self._timed and self._timed[0][0] <= now:
             _, ticket, uid = heapq.heappop(self._timed)
             if self._is_current(ticket, uid):
@@ -91,24 +93,24 @@ class SchedulingQueue:
         return None
 
     def failed(self, uid: str, blocked_by: frozenset[str], now: float, is_explained: bool = True) -> None:
-        """No node fits, or binding failed (then `blocked_by` is empty, and it is tried again after the backoff)."""
-        found = self.waiting.get(uid)
-        if found is None or found.place is not QueuePlace.IN_FLIGHT:
+        """Requeues a pod after a failed attempt. With empty `blocked_by` (binding failed), it only backs off."""
+        queued = self.waiting.get(uid)
+        if queued is None or queued.place is not QueuePlace.IN_FLIGHT:
             return
         first, longest = self.backoff
-        found.ready_at = now + min(longest, first * 2.0 ** min(found.attempts - 1, 30))  # more may overflow
-        found.blocked_by, found.compared = blocked_by, 0
-        found.explained_at = now if is_explained else found.explained_at
-        if blocked_by and found.events_seen == self._events:
-            self._put(found, QueuePlace.UNSCHEDULABLE)
-            self._wake_at(found, found.explained_at + UNSCHEDULABLE_SECONDS)
+        queued.ready_at = now + min(longest, first * 2.0 ** min(queued.attempts - 1, 30))  # more may overflow
+        queued.blocked_by, queued.compared = blocked_by, 0
+        queued.explained_at = now if is_explained else queued.explained_at
+        if blocked_by and queued.events_seen == self._events:
+            self._put(queued, QueuePlace.UNSCHEDULABLE)
+            self._wake_at(queued, queued.explained_at + UNSCHEDULABLE_SECONDS)
         else:
-            self._enter(found, now)
+            self._enter(queued, now)
 
     def move(self, now: float, plugins: frozenset[str] | None = None, only: Callable[[Waiting], bool] = bool) -> None:
-        """The cluster has changed: moves the pods that one of `plugins` has excluded to the ready ones. None: all.
+        """Requeues the unschedulable pods that any of `plugins` rejected (None: all) after a cluster event.
 
-        Of these, `only` tells the ones that the change concerns (KEP-4247).
+        `only` is the queueing hint that selects the affected pods (KEP-4247).
         """
         self._events += 1
         helped = [group for by, group in self._held.items() if plugins is None or not plugins.isdisjoint(by)]
@@ -116,7 +118,7 @@ class SchedulingQueue:
             self._enter(found, now)
 
     def next_due(self) -> float | None:
-        """When to check again without an event; None if no pod waits for a certain time."""
+        """Returns the time at which the next backoff or unschedulable timeout expires, or None."""
         while self._timed and not self._is_current(*self._timed[0][1:]):
             heapq.heappop(self._timed)
         return self._timed[0][0] if self._timed else None
@@ -124,32 +126,32 @@ class SchedulingQueue:
     def counts(self) -> dict[str, int]:
         return {place.value: number for place, number in self._counts.items()}
 
-    def _enter(self, found: Waiting, now: float) -> None:
-        if found.pod.pod.spec.schedulingGates or found.pod.awaits_claims:
-            self._put(found, QueuePlace.GATED)
-        elif found.ready_at <= now:
-            self._put(found, QueuePlace.ACTIVE)
-            found.active_since = now if found.active_since is None else found.active_since
-            found.ticket = next(self._tickets)
-            heapq.heappush(self._active, (-found.pod.priority, found.arrived, found.ticket, found.pod.uid))
+    def _enter(self, queued: Waiting, now: float) -> None:
+        if queued.pod.pod.spec.schedulingGates or queued.pod.awaits_claims:
+            self._put(queued, QueuePlace.GATED)
+        elif queued.ready_at <= now:
+            self._put(queued, QueuePlace.ACTIVE)
+            queued.active_since = now if queued.active_since is None else queued.active_since
+            queued.ticket = next(self._tickets)
+            heapq.heappush(self._active, (-queued.pod.priority, queued.arrived, queued.ticket, queued.pod.uid))
         else:
-            self._put(found, QueuePlace.BACKOFF)
-            self._wake_at(found, found.ready_at)
+            self._put(queued, QueuePlace.BACKOFF)
+            self._wake_at(queued, queued.ready_at)
 
-    def _put(self, found: Waiting, place: QueuePlace | None) -> None:
+    def _put(self, queued: Waiting, place: QueuePlace | None) -> None:
         """Moves it to `place`; None removes it."""
-        uid = found.pod.uid
-        if found.place is not None:
-            self._counts[found.place] -= 1
-        if found.place is QueuePlace.UNSCHEDULABLE:
-            del self._held[found.blocked_by][uid]
-            if not self._held[found.blocked_by]:
-                del self._held[found.blocked_by]
-        found.place = place
+        uid = queued.pod.uid
+        if queued.place is not None:
+            self._counts[queued.place] -= 1
+        if queued.place is QueuePlace.UNSCHEDULABLE:
+            del self._held[queued.blocked_by][uid]
+            if not self._held[queued.blocked_by]:
+                del self._held[queued.blocked_by]
+        queued.place = place
         if place is not None:
             self._counts[place] += 1
         if place is QueuePlace.UNSCHEDULABLE:
-            self._held.setdefault(found.blocked_by, {})[uid] = found
+            self._held.setdefault(queued.blocked_by, {})[uid] = queued
 
     def _wake_at(self, found: Waiting, due: float) -> None:
         found.ticket = next(self._tickets)

@@ -1,4 +1,4 @@
-"""Written in the background, since no decision waits for it: why pods wait for a node, and how room is made."""
+"""API writes that do not block scheduling: PodScheduled conditions, nominations and deletion of preemption victims."""
 
 import asyncio
 import logging
@@ -22,7 +22,9 @@ MAX_PREEMPTING, MAX_VICTIMS = 32, 4
 
 
 class Reports:
-    """Keeps only the last report of each pod, so that few can wait, and writes those of one pod one after the other."""
+    """Writes PodScheduled=False conditions, serially per pod. Only a pod's latest update is queued, to bound the
+    backlog.
+    """
 
     def __init__(self, cluster: Cluster, clock: Clock) -> None:
         self._cluster = cluster
@@ -36,7 +38,7 @@ class Reports:
         self._start()
 
     def drop(self, uid: str) -> None:
-        """For a pod that does not wait for a node any more."""
+        """Discards the queued update of a pod that no longer needs scheduling."""
         self._waiting.pop(uid, None)
 
     def _start(self) -> None:
@@ -59,8 +61,10 @@ class Reports:
 
 
 class Evictions:
-    """Writes nominations, and deletes the victims. `nominated` are the scheduler's nominations by the uid of their pod.
-    `failed` is called when a pod has lost its nomination because no room could be made.
+    """Writes nominatedNodeName and deletes preemption victims.
+
+    `nominated` maps pod UIDs to nominations. `failed` is called when a pod loses its nomination because preemption
+    failed.
     """
 
     def __init__(
@@ -73,7 +77,7 @@ class Evictions:
         self._slots = asyncio.Semaphore(MAX_PREEMPTING)
 
     def put(self, pod: Pod, chosen: Preemption | None, losers: Sequence[Pod]) -> None:
-        """Tells `losers` that they are not nominated. The victims of `chosen` go if `pod` is still nominated then."""
+        """Starts to clear the nominations of `losers`, and to delete the victims if `pod` is still nominated then."""
         nomination = self._nominated.get(pod.metadata.uid)
         spawn(self._make_room(pod, nomination, chosen, losers), f"make room for {pod.key}")
 

@@ -20,7 +20,7 @@ MOST = 1 << 52
 
 @lru_cache(maxsize=4096)
 def count(resource: str, quantity: str) -> int:
-    """Rounded up, so that a request is never counted as too small."""
+    """Converts a quantity to an integer (millicores for CPU), rounding up so that no request is undercounted."""
     parsed = Quantity.parse(quantity)
     return min(parsed.milli_value() if resource == "cpu" else parsed.value(), MOST)
 
@@ -33,7 +33,7 @@ def counted(requests: Requests) -> dict[str, int]:
 
 
 def of_pod(pod: Pod, unnamed: Mapping[str, int] = MappingProxyType({})) -> dict[str, int]:
-    """`unnamed` are the amounts of containers that do not name their own."""
+    """Returns a pod's effective resource requests. `unnamed` holds defaults for containers without a request."""
     spec, status = pod.spec, pod.status
     shown = {one.name: one for one in status.containerStatuses}
 

@@ -11,7 +11,9 @@ from scheduler.columns import ABSENT, NodeTable
 
 
 def matches(selector: LabelSelector | None, labels: dict[str, str]) -> bool:
-    """None matches nothing, an empty selector everything (API conventions)."""
+    """Returns whether a selector matches labels. None matches nothing, an empty selector everything (API
+    conventions).
+    """
     return selector is not None and selector.matches(labels)
 
 
@@ -28,7 +30,10 @@ def selects_node(selector: NodeSelector | None, table: NodeTable, node: str) -> 
 
 
 def term_rows(term: NodeSelectorTerm, table: NodeTable) -> Set[int]:
-    """As `term_mask`, for storage: each node may have its own, so columns would take the number of nodes squared."""
+    """Returns the table rows of the nodes that match a node selector term.
+
+    Used for storage, where each node may have its own term, so that `term_mask` would take quadratic time.
+    """
     wanted = [one for one in term.matchExpressions if one.operator == "In" and one.values]
     if not wanted:
         return set(map(int, np.flatnonzero(term_mask(term, table))))
@@ -45,7 +50,7 @@ def labels_rows(selector: LabelSelector, table: NodeTable) -> Set[int]:
 
 
 def selector_mask(selector: NodeSelector | None, table: NodeTable) -> Mask:
-    """Nodes that fulfil one of the terms; None is fulfilled by all."""
+    """Returns a mask of the nodes that match any term of a node selector. None matches all nodes."""
     if selector is None:
         return table.live
     mask = np.zeros(table.size, dtype=np.bool_)

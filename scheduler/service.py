@@ -49,21 +49,21 @@ SLI_SECONDS = Durations(
     tuple(0.01 * 2**power for power in range(20)),
 )
 
-#: While no more pods wait, each is told its reasons anew whenever it is tried, as by upstream.
+#: Up to this many queued pods, every attempt reports a fresh diagnosis, as in upstream.
 FEW_PODS = 32
 #: At most so many bindings are being written, each on its own connection; more would only wait in the apiserver. When
 #: this number is reached, BATCH of them must end before the next decision. So each service works on several pods at a
 #: time, and is not woken for every single one. Reports and evictions have their own limits, and hold up no decision.
 MAX_WRITING = 32
 BATCH = 16
-#: While answers are slow, it takes more to bind so many pods in a second. Upstream's large clusters start a hundred.
+#: With slow responses, this many bindings per second need more concurrency. Upstream's large clusters start 100.
 LEAST_RATE, MAX_WRITING_SLOWLY = 150, 128
 #: How long decisions may keep other tasks waiting.
 TURN_SECONDS = 0.005
 
 
 class SchedulerService:
-    """Call `run` after the informers are synced; it runs for ever."""
+    """The scheduler's event handlers and main loop. Call `run` once the informers have synced; it never returns."""
 
     def __init__(
         self,
@@ -117,7 +117,7 @@ class SchedulerService:
     # -- Watches
 
     def on_namespace(self, old: Namespace | None, new: Namespace | None) -> None:
-        """Affinity terms can select pods by the labels of their namespace."""
+        """Requeues pods when a namespace's labels change, since affinity terms can select by them."""
         if (old.metadata.labels if old else {}) != (new.metadata.labels if new else {}):
             self.cache.tallies.forget()
             self._moved(queue.POD_CAME)
@@ -237,7 +237,7 @@ class SchedulerService:
             self._room.set()
 
     async def schedule(self, waiting: Waiting) -> None:
-        """Decides one pod and starts the resulting writes."""
+        """Runs the scheduling cycle for one pod and starts the resulting API writes."""
         try:
             await self._decide(waiting)
         except Exception as error:  # noqa: BLE001 - one odd pod must not end the scheduler for all others
@@ -252,11 +252,11 @@ class SchedulerService:
             self._reports.put(waiting.pod.pod, text, "SchedulerError")
 
     def _has_no_news(self, waiting: Waiting, now: float) -> bool:
-        """Whether a pod was told lately that it only lacks room, and a refusal would have nothing to take from it."""
-        pod, told = waiting.pod, waiting.explained_at
+        """Returns whether the pod was recently reported to lack only resources, and holds no nomination or claim."""
+        pod, diagnosed_at = waiting.pod, waiting.explained_at
         if len(self.queue.waiting) <= FEW_PODS or all(c.reason != "Unschedulable" for c in pod.pod.status.conditions):
             return False
-        is_recent = self._nodes_changed_at < told and now < told + queue.UNSCHEDULABLE_SECONDS
+        is_recent = self._nodes_changed_at < diagnosed_at and now < diagnosed_at + queue.UNSCHEDULABLE_SECONDS
         is_nominated = pod.uid in self.cache.nominated or pod.pod.status.nominatedNodeName
         holds = is_nominated or self._device_state.made_for(pod.uid)
         return is_recent and not holds and waiting.blocked_by - OF_NODES == {"NodeResourcesFit"}
@@ -295,7 +295,7 @@ class SchedulerService:
         spawn(self._bind(waiting, decision.node, bindings, reservations, started), f"bind {waiting.pod.key}")
 
     async def _refuse(self, pod: PodInfo, decision: SchedulingDecision, profile: Profile) -> None:
-        """Says why, and makes room if that is possible."""
+        """Reports why the pod is unschedulable, and attempts preemption."""
         ATTEMPTS.add("unschedulable", pod.pod.spec.schedulerName)
         found: Sequence[preemption.Preemption] = ()
         chosen, sentence = None, ""

@@ -1,4 +1,4 @@
-"""Claims, volumes and storage classes from the watches, and what is written to them before a pod is bound."""
+"""The scheduler's cache of PVCs, PVs and StorageClasses, and the volume bindings that precede a pod's binding."""
 
 import asyncio
 from collections.abc import Callable, Sequence
@@ -11,7 +11,7 @@ from kubeclient.informer import Informers
 
 @dataclass(frozen=True, slots=True)
 class Binding:
-    """A write that must precede the pod's binding: reserves `volume`, or tells the claim its node."""
+    """A write that must precede the pod's binding: pre-binds `volume`, or sets the selected node on the PVC."""
 
     claim: volumes.Claim
     volume: volumes.Volume | None
@@ -20,7 +20,7 @@ class Binding:
 
 
 class Storage:
-    """The present claims, volumes and classes, and what is attached to the nodes."""
+    """Informer caches of PVCs, PVs, StorageClasses, VolumeAttachments and CSI objects."""
 
     def __init__(self, informers: Informers) -> None:
         self.claims = informers.of(volumes.CLAIMS, volumes.Claim)
@@ -39,7 +39,9 @@ class Storage:
         self.limits: dict[str, dict[str, int]] = {}
 
     def on_change(self, callback: Callable[[str | None], None]) -> None:
-        """`callback` gets the key of the claim that a change concerns: "" for any, None for none (KEP-4247)."""
+        """Registers a callback that receives the key of the PVC a change affects: "" for any, None for none
+        (KEP-4247).
+        """
 
         def on_volume(old: volumes.Volume | None, new: volumes.Volume | None) -> None:
             for one in (old, new):
@@ -59,30 +61,30 @@ class Storage:
             self.limits[new.metadata.name] = new.limits
 
     def nodes_with(self, driver: str) -> set[str] | None:
-        """The nodes that have the driver, if its volumes keep pods from the others; None if they do not."""
+        """Returns the nodes that have the CSI driver, or None unless it sets preventPodSchedulingIfMissing."""
         found = self._csi_drivers.get(driver)
         if found is None or not found.spec.preventPodSchedulingIfMissing:
             return None
         return {one.metadata.name for one in self._csi_nodes.indexed("driver", driver)}
 
     def attached(self, node: str) -> list[str]:
-        """Names of PersistentVolumes that are attached, or on the way to it or from it."""
+        """Returns the names of the PVs that are attached to the node, attaching or detaching."""
         return [one.spec.source.persistentVolumeName for one in self._attachments.indexed("node", node)]
 
     def volumes_for(self, claim: volumes.Claim) -> list[volumes.Volume]:
-        """Those of the claim's class that nobody has, or that are reserved for a claim of its name."""
+        """Returns the PVs of the PVC's StorageClass that are unclaimed or pre-bound to its name."""
         free = self.volumes.indexed("offered to", claim.class_name)
         return free + self.volumes.indexed("offered to", f"{claim.class_name} {claim.metadata.key}")
 
     def capacities(self, storage_class: volumes.StorageClass) -> Sequence[volumes.StorageCapacity] | None:
-        """How much storage the class's provisioner can still create, and where; None if it does not tell."""
+        """Returns the class's CSIStorageCapacity objects, or None if its driver does not publish capacity."""
         driver = self._csi_drivers.get(storage_class.provisioner)
         if driver is None or not driver.spec.storageCapacity:
             return None
         return self._capacities.indexed("class", storage_class.metadata.name)
 
     async def until_bound(self, bindings: Sequence[Binding], node: str, timeout: float) -> None:
-        """Raises ValueError if a claim will not be bound for this node any more, or after `timeout` seconds."""
+        """Waits until the PVCs are bound. Raises ValueError if that fails for this node, or after `timeout` seconds."""
 
         def settled() -> bool:
             return all(self._is_bound(binding) for binding in bindings) or self._given_up(bindings, node) != ""

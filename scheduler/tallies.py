@@ -24,7 +24,10 @@ MAX_QUESTIONS = 512
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """`key` identifies it. Only pods with all of `labels` match. `matches` may also say how much a pod counts."""
+    """A query for per-node pod counts, cached under `key`.
+
+    Only pods with all of `labels` can match. `matches` may return a weight instead of a boolean.
+    """
 
     key: tuple[object, ...]
     labels: Mapping[str, str]
@@ -33,7 +36,9 @@ class Question:
 
 @dataclass(slots=True, eq=False)
 class PlacedTerm:
-    """A term that `pods` placed pods have; `owner` was the first. Without a `weight` it always excludes other pods."""
+    """An affinity term shared by `pods` scheduled pods, first by `owner`. `weight` None means required
+    anti-affinity.
+    """
 
     term: PodTerm
     owner: PodInfo
@@ -43,7 +48,7 @@ class PlacedTerm:
 
 
 class Anchored(Generic[T]):
-    """Keeps each entry under one label that all its pods have, so that a pod is compared with few entries."""
+    """Indexes each entry by one label that its matching pods must have, so that a pod is compared with few entries."""
 
     def __init__(self) -> None:
         self.entries: OrderedDict[Hashable, T] = OrderedDict()
@@ -68,6 +73,8 @@ class Anchored(Generic[T]):
 
 
 class Tallies:
+    """Incrementally updated per-node counts of matching pods and of affinity terms."""
+
     def __init__(self, table: NodeTable, placed: Callable[[Question], Iterable[tuple[str, PodInfo]]]) -> None:
         """`placed` yields the pods that may match a new question, with the names of their nodes."""
         self._table = table
@@ -77,7 +84,7 @@ class Tallies:
         empty_at_rest(self.forget)
 
     def ask(self, question: Question) -> Ints:
-        """By row of the table: how many pods match. The array is shared: use it at once and do not change it."""
+        """Returns the number of matching pods per node. The array is shared: use it at once and do not modify it."""
         known = self._answers.entries
         if question.key not in known:
             counts = np.zeros(self._table.size, dtype=np.int64)
@@ -91,27 +98,27 @@ class Tallies:
         return known[question.key][1]
 
     def count(self, row: int, pod: PodInfo, sign: int) -> None:
-        """A pod was added to the node in `row` (`sign` 1) or removed from it (-1)."""
-        for question, counts in self._answers.about(pod):
-            if amount := question.matches(pod):
+        """Updates the counts for a pod added to (`sign` 1) or removed from (-1) the node in `row`."""
+        for query, counts in self._answers.about(pod):
+            if amount := query.matches(pod):
                 counts[row] += sign * amount
         for key, term, weight in pod.wishes:
             if key not in self.wishes.entries:
                 assert sign > 0, f"{pod.key} leaves, but was never counted"
                 placed = PlacedTerm(term, pod, weight, 0, np.zeros(self._table.size, dtype=np.int64))
                 self.wishes.add(key, exact_labels(term.labelSelector), placed)
-            wish = self.wishes.entries[key]
-            wish.counts[row] += sign
-            wish.pods += sign
-            if not wish.pods:
+            entry = self.wishes.entries[key]
+            entry.counts[row] += sign
+            entry.pods += sign
+            if not entry.pods:
                 self.wishes.remove(key)
 
     def grow(self, rows: int) -> None:
-        """The table has got so many more rows. That is rare, since it doubles."""
+        """Extends the counts by `rows` new rows of the node table. That is rare, since the table doubles."""
         self.forget()
-        for wish in self.wishes.entries.values():
-            wish.counts = np.concatenate([wish.counts, np.zeros(rows, dtype=np.int64)])
+        for entry in self.wishes.entries.values():
+            entry.counts = np.concatenate([entry.counts, np.zeros(rows, dtype=np.int64)])
 
     def forget(self) -> None:
-        """Called when the labels of a namespace have changed, since terms may select pods by them."""
+        """Clears the cached queries, as needed when namespace labels change: terms may select pods by them."""
         self._answers = Anchored()

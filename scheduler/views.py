@@ -96,7 +96,7 @@ class SpreadConstraint(Struct, frozen=True):
 
 
 class EphemeralSource(Struct, frozen=True):
-    """The claim's name consists of the pod's and the volume's; its size is read from the claim itself."""
+    """A generic ephemeral volume. Its PVC is named after the pod and the volume, and holds the size."""
 
 
 class ImageSource(Struct, frozen=True):
@@ -129,7 +129,7 @@ class PodSpec(Struct, frozen=True, gc=False):
 
     @property
     def lasting(self) -> tuple[Container, ...]:
-        """Those that run side by side: containers and sidecars."""
+        """The containers that run concurrently: regular containers and sidecars."""
         return (*self.containers, *(one for one in self.initContainers if one.restartPolicy == "Always"))
 
 
@@ -160,11 +160,11 @@ class Pod(Struct, frozen=True, gc=False):
     def __post_init__(self) -> None:
         """Drops what is only needed while a pod is resized: there are many pods, and few of them are."""
         spec, status = self.spec, self.status
-        if told := [*status.containerStatuses, *status.initContainerStatuses]:
+        if statuses := [*status.containerStatuses, *status.initContainerStatuses]:
             wanted = {one.name: one.resources.requests for one in spec.lasting}
             left = [
                 one
-                for one in told
+                for one in statuses
                 if one.resources
                 and one.name in wanted
                 and not one.resources.requests == one.allocatedResources == wanted[one.name]

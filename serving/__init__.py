@@ -1,4 +1,4 @@
-"""The HTTPS server that all services share: TLS with client certificates, upgrades, health, metrics, delegated auth."""
+"""The HTTPS server that all components share: client certificates, upgrades, health, metrics, delegated auth."""
 
 from component_base.lazy import by_parts
 

@@ -1,7 +1,7 @@
-"""Checks client certificates: issued by a trusted authority, for client use, and valid now; and whom they name.
+"""X.509 client certificate authentication: verifies the CA, key usage and validity period, and extracts the user.
 
 TLS has only verified that the client has the key. The issuer is checked here for each request, since a connection may
-outlive its certificate, and different authorities have different meanings.
+outlive its certificate, and different CAs have different meanings.
 """
 
 import logging
@@ -25,7 +25,7 @@ from component_base.pki import common_name, organizations
 
 CREDENTIAL_ID = "authentication.kubernetes.io/credential-id"
 UID_OID = x509.ObjectIdentifier("1.3.6.1.4.1.57683.2")  # kubernetes.io's own subject attribute
-#: Enough for all nodes of a large cluster. They ask in turn, so with fewer places each would find its own taken.
+#: Enough for all nodes of a large cluster. They call round-robin, so a smaller cache would always miss.
 REMEMBERED = 20_000
 REMEMBERED_BETWEEN = 16
 RECHECK_SECONDS = 10.0
@@ -33,11 +33,11 @@ log = logging.getLogger(__name__)
 
 
 class CertificateRefused(Exception):
-    """The text tells the client why."""
+    """A client certificate was rejected. The message tells the client why."""
 
 
 def load_authorities(path: str | Path) -> list[x509.Certificate]:
-    """Raises FileNotFoundError, or ValueError naming the file."""
+    """Loads the CA certificates of a PEM file. Raises FileNotFoundError, or ValueError naming the file."""
     try:
         return x509.load_pem_x509_certificates(Path(path).read_bytes())
     except ValueError as error:
@@ -45,9 +45,9 @@ def load_authorities(path: str | Path) -> list[x509.Certificate]:
 
 
 class AuthorityPool:
-    """Verifies that an authority in a file has issued a certificate, and that it is valid for clients now.
+    """Verifies client certificates against a CA bundle file.
 
-    The file is read again when it changes. If the new one is broken, the earlier authorities stay.
+    The file is reloaded when it changes. If the new content is invalid, the previous CAs stay in use.
     """
 
     def __init__(self, path: str | Path, clock: Clock) -> None:
@@ -82,20 +82,20 @@ class AuthorityPool:
             log.warning("keeping the authorities that were read before: %s", error)
 
     def verify(self, der: bytes, others: Sequence[bytes] = ()) -> x509.Certificate:
-        """`others` are the further certificates the client sent. Raises CertificateRefused."""
+        """Verifies and returns a DER certificate; `others` are the intermediates sent. Raises `CertificateRefused`."""
         self._refresh()
         if der not in self._seen:
-            issued = self._issued(der, others)
-            begins = max(one.not_valid_before_utc for one in issued).timestamp()
-            ends = min(one.not_valid_after_utc for one in issued).timestamp()
-            self._seen[der] = issued[0], begins, ends, _for_clients(issued[0])
+            chain = self._issued(der, others)
+            not_before = max(one.not_valid_before_utc for one in chain).timestamp()
+            not_after = min(one.not_valid_after_utc for one in chain).timestamp()
+            self._seen[der] = chain[0], not_before, not_after, _for_clients(chain[0])
             if len(self._seen) > REMEMBERED:
                 self._seen.popitem(last=False)
-        (certificate, begins, ends, is_for_clients), now = self._seen[der], self.clock.now()
-        if now > ends:
+        (certificate, not_before, not_after, is_for_clients), now = self._seen[der], self.clock.now()
+        if now > not_after:
             del self._seen[der]  # it may come again with a renewed intermediate authority
             raise CertificateRefused("x509: certificate has expired")
-        if now < begins:
+        if now < not_before:
             raise CertificateRefused("x509: certificate is not yet valid")
         if not is_for_clients:
             raise CertificateRefused("x509: certificate specifies an incompatible key usage")
@@ -128,7 +128,10 @@ def _for_clients(certificate: x509.Certificate) -> bool:
 
 @lru_cache(maxsize=REMEMBERED)  # each node comes again with its next Lease, and subjects are slow to read
 def user_of(certificate: x509.Certificate, der: bytes) -> User | None:
-    """The common name with the organizations as groups; None without a common name. Raises CertificateRefused."""
+    """Returns a certificate's user: the common name, with the organizations as groups.
+
+    Returns None without a common name. Raises `CertificateRefused` for an invalid UID.
+    """
     name = common_name(certificate.subject)
     if not name:
         return None
@@ -143,7 +146,7 @@ def user_of(certificate: x509.Certificate, der: bytes) -> User | None:
 
 @dataclass(frozen=True, slots=True)
 class HeaderNames:
-    """Where front proxies name their users: lower-case header names, in the order in which they are tried."""
+    """Front-proxy authentication settings (--requestheader-*): lower-case header names, in order of precedence."""
 
     username: Sequence[str] = ()
     uid: Sequence[str] = ()
@@ -156,7 +159,10 @@ class HeaderNames:
         return _first(headers, self.username)
 
     def user(self, proxy: x509.Certificate, headers: Mapping[str, str]) -> User | None:
-        """For whom a verified proxy asks. Repeated headers are joined by line breaks. Raises CertificateRefused."""
+        """Returns the user that a verified front proxy names in the headers, or None. Raises `CertificateRefused`.
+
+        The values of repeated headers must be joined by line breaks.
+        """
         if self.proxies and common_name(proxy.subject) not in self.proxies:
             raise CertificateRefused(f"x509: subject with cn={common_name(proxy.subject)} is not in the allowed list")
         groups = tuple(part for name in self.group for part in headers.get(name, "").split("\n") if part)

@@ -1,6 +1,6 @@
-"""What all services that work through the apiserver share: common flags, a health port, an API client.
+"""Shared startup code of the scheduler and controller manager: flags, secure port, API client, leader election.
 
-scheduler and controller_manager use it; upstream's counterpart is called component-base.
+Upstream's counterpart is k8s.io/component-base.
 """
 
 import asyncio
@@ -33,35 +33,36 @@ requestheader-client-ca-file requestheader-extra-headers-prefix requestheader-gr
 requestheader-username-headers kube-api-qps kube-api-burst """
 
 
-def add_common_flags(found: FlagSet, port: int, leader_name: str, switches: str = "", texts: str = "") -> None:
-    """Flags, under upstream's names, that scheduler and controller_manager share. `switches` and `texts` are names of
-    others that have no effect.
+def add_common_flags(flags: FlagSet, port: int, leader_name: str, switches: str = "", texts: str = "") -> None:
+    """Declares the upstream flags that the scheduler and controller manager share.
+
+    `switches` and `texts` are space-separated names of additional boolean and string flags without effect.
     """
-    found.string("kubeconfig", "", "Path to the kubeconfig that says where the apiserver is and who this service is.")
-    found.string("authentication-kubeconfig", "", "kubeconfig for TokenReviews of who asks; default --kubeconfig.")
-    found.string("authorization-kubeconfig", "", "kubeconfig for SubjectAccessReviews; default --kubeconfig.")
-    found.string("bind-address", "0.0.0.0", "Address of the HTTPS port for health and metrics.")
-    found.port("secure-port", port, "HTTPS port for health and metrics; 0 turns it off.")
-    found.string("tls-cert-file", "", "Certificate of the HTTPS port; without it one is made for this run.")
-    found.string("tls-private-key-file", "", "Key of --tls-cert-file.")
-    found.string("client-ca-file", "", "Authority of client certificates on this port; by default the apiserver's.")
-    which = "Do not ask the apiserver which client certificates and proxies it believes."
-    found.boolean("authentication-skip-lookup", False, which)
-    found.boolean("leader-elect", True, "Wait for a Lease before working, so that several may be started.")
-    found.duration("leader-elect-lease-duration", 15.0, "How long the others wait for a leader that has gone silent.")
-    found.duration("leader-elect-renew-deadline", 10.0, "How long a leader tries to renew before it gives up.")
-    found.duration("leader-elect-retry-period", 2.0, "Time between tries to take or renew the Lease.")
-    which = (
+    flags.string("kubeconfig", "", "Path to the kubeconfig that says where the apiserver is and who this service is.")
+    flags.string("authentication-kubeconfig", "", "kubeconfig for TokenReviews of who asks; default --kubeconfig.")
+    flags.string("authorization-kubeconfig", "", "kubeconfig for SubjectAccessReviews; default --kubeconfig.")
+    flags.string("bind-address", "0.0.0.0", "Address of the HTTPS port for health and metrics.")
+    flags.port("secure-port", port, "HTTPS port for health and metrics; 0 turns it off.")
+    flags.string("tls-cert-file", "", "Certificate of the HTTPS port; without it one is made for this run.")
+    flags.string("tls-private-key-file", "", "Key of --tls-cert-file.")
+    flags.string("client-ca-file", "", "Authority of client certificates on this port; by default the apiserver's.")
+    help_text = "Do not ask the apiserver which client certificates and proxies it believes."
+    flags.boolean("authentication-skip-lookup", False, help_text)
+    flags.boolean("leader-elect", True, "Wait for a Lease before working, so that several may be started.")
+    flags.duration("leader-elect-lease-duration", 15.0, "How long the others wait for a leader that has gone silent.")
+    flags.duration("leader-elect-renew-deadline", 10.0, "How long a leader tries to renew before it gives up.")
+    flags.duration("leader-elect-retry-period", 2.0, "Time between tries to take or renew the Lease.")
+    help_text = (
         "Who holds the Lease (host and process id). With a fixed name, the next process goes on at once: run only one."
     )
-    found.string("leader-elect-identity", "", which)
-    found.string("leader-elect-resource-name", leader_name, "Name of the Lease.")
-    found.string("leader-elect-resource-namespace", "kube-system", "Namespace of the Lease.")
-    upstreams_flags.declare(found, _SWITCHES + switches, _TEXTS + texts)
+    flags.string("leader-elect-identity", "", help_text)
+    flags.string("leader-elect-resource-name", leader_name, "Name of the Lease.")
+    flags.string("leader-elect-resource-namespace", "kube-system", "Namespace of the Lease.")
+    upstreams_flags.declare(flags, _SWITCHES + switches, _TEXTS + texts)
 
 
 def load_client(program: str, values: Values, user_agent: str, flag: str = "kubeconfig") -> RestClient:
-    """The client for --kubeconfig, or for the pod's own account; ends the process if neither works."""
+    """Returns an API client for --kubeconfig, or else the in-cluster configuration. Exits if that cannot be loaded."""
     path = values[flag]
     try:
         config = KubeConfig.load(path) if path else KubeConfig.in_cluster()
@@ -71,7 +72,9 @@ def load_client(program: str, values: Values, user_agent: str, flag: str = "kube
 
 
 def run_program(flags: FlagSet, serve: Callable[[Values, asyncio.Event], Awaitable[int]]) -> NoReturn:
-    """What `python -m SERVICE` does; `serve` runs until its event is set, and returns the exit code."""
+    """Parses flags, sets up logging and runs a component. `serve` runs until its event is set, and returns the exit
+    code.
+    """
     values = flags.parse(check=check_election)
     logs.setup(flags.program, values["v"], values["logging-format"])
     raise SystemExit(run_service(lambda stop: serve(values, stop)))
@@ -101,7 +104,7 @@ async def start_port(program: str, flag: str, address: str, app: App) -> HttpSer
 
 
 async def serve_metrics(values: Values, client: RestClient, clock: Clock) -> None:
-    """Serves metrics by HTTPS for tokens with the right to read them, until it is cancelled."""
+    """Serves metrics over HTTPS to authorized bearer tokens, until it is cancelled."""
     host, _, port = values["secure-metrics-address"].rpartition(":")
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
     allowed, app = upstreams_flags.handshakes(values), HealthApp(DelegatedAuth(client, clock))
@@ -114,7 +117,7 @@ async def serve_metrics(values: Values, client: RestClient, clock: Clock) -> Non
 
 
 def self_signed(name: str) -> tuple[Path, Path]:
-    """The files of a certificate and its key, for this run of the process."""
+    """Generates a serving certificate and key that last as long as the process, and returns their paths."""
     authority = CertificateAuthority.create(f"{name}-ca")
     pair = authority.issue(name, dns=(name, "localhost"), ips=("127.0.0.1",), usages=Usage.SERVER)
     return lasting_file(pair.certificate), lasting_file(pair.key)
@@ -161,8 +164,9 @@ async def run_component(
 def _port(
     program: str, values: Values, reviewers: Sequence[RestClient], clock: Clock, api: Api | None
 ) -> tuple[HttpsServer, ClusterTrust | None]:
-    """The port, and what has to follow the apiserver's list of trusted authorities while it listens. `reviewers` are
-    the API clients that ask who a user is, and what it may do.
+    """Returns the HTTPS server, and the `ClusterTrust` to refresh while it listens.
+
+    `reviewers` are the API clients for TokenReviews and SubjectAccessReviews.
     """
     pair = Path(values["tls-cert-file"]), Path(values["tls-private-key-file"])
     if not values["tls-cert-file"]:

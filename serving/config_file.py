@@ -34,7 +34,7 @@ _PLACE = re.compile(r" - at `\$\.?(.*)`$", re.DOTALL)
 
 
 def parse(data: bytes, kind: str, versions: Sequence[str]) -> tuple[Obj, list[str]]:
-    """The object of a file, and messages about repeated keys. Raises ValueError."""
+    """Parses a YAML file of the given kind; returns the object and messages about duplicate keys. Raises ValueError."""
     given, repeated = yaml_body.parse(data)
     if not isinstance(given, dict) or not given.get("kind"):
         raise ValueError("Object 'Kind' is missing")
@@ -46,29 +46,33 @@ def parse(data: bytes, kind: str, versions: Sequence[str]) -> tuple[Obj, list[st
 
 
 def declare(flags: FlagSet, schema: Path, reader: ModuleType | None = None) -> None:
-    """`reader.read` gets the configuration and the file `schema`, and raises ValueError; its result is the flag's
-    `content`. Without it, unknown fields only cause a warning, as in upstream's kubelet and kube-proxy.
+    """Declares the --config flag.
+
+    `reader.read` gets the configuration and the parsed `schema`, and may raise ValueError; its result is the flag's
+    `content`. Without a reader, unknown fields only cause a warning, as in upstream's kubelet and kube-proxy.
     """
 
     def opened(name: str) -> FileOfFlags:
         known: Obj = yaml_body.parse(schema.read_bytes())[0]
         try:
-            given, complaints = parse(Path(name).read_bytes(), known["kind"], [known["apiVersion"]])
-            config = judged(given, known, unknown=complaints if reader is None else None)
-            if complaints and reader is not None:
-                raise ValueError(complaints[0])
+            given, problems = parse(Path(name).read_bytes(), known["kind"], [known["apiVersion"]])
+            config = judged(given, known, unknown=problems if reader is None else None)
+            if problems and reader is not None:
+                raise ValueError(problems[0])
             found = FileOfFlags()
-            for field, value, said in _fields(known, config):
-                if "flag" not in said:
-                    is_usual = value == said.get("default", False) or (value in UNSET and value is not False)
-                    complaints += [] if is_usual else [f"{field} has no effect here"]
-                elif value not in UNSET or value is False or "zero" in said:
-                    found[said["flag"]] = flags.value_of(said["flag"], _text(value, said.get("join", "=")))
+            for field, value, field_schema in _fields(known, config):
+                if "flag" not in field_schema:
+                    is_default = value == field_schema.get("default", False) or (value in UNSET and value is not False)
+                    problems += [] if is_default else [f"{field} has no effect here"]
+                elif value not in UNSET or value is False or "zero" in field_schema:
+                    found[field_schema["flag"]] = flags.value_of(
+                        field_schema["flag"], _text(value, field_schema.get("join", "="))
+                    )
             found.content = reader.read(config, known) if reader is not None else None
         except (OSError, ValueError, FlagError) as error:
             raise ValueError(f"{name}: {getattr(error, 'strerror', error)}") from None
-        if complaints:
-            print(f"{flags.program}: --config: {name}: {'; '.join(complaints)}", file=sys.stderr)
+        if problems:
+            print(f"{flags.program}: --config: {name}: {'; '.join(problems)}", file=sys.stderr)
         return found
 
     about = "configuration file in upstream's form; flags win over it"
@@ -76,8 +80,9 @@ def declare(flags: FlagSet, schema: Path, reader: ModuleType | None = None) -> N
 
 
 def judged(value: Obj, schema: Obj, place: str = "", unknown: list[str] | None = None) -> Obj:
-    """The value with its defaults, without `kind`. Raises ValueError, which begins with `place`, for what the schema
-    does not allow; if `unknown` is given, fields that it does not have are added there instead.
+    """Validates a configuration against a schema and returns it with defaults, without `apiVersion` and `kind`.
+
+    Raises ValueError, prefixed with `place`. If `unknown` is given, unknown fields are appended to it instead.
     """
     from apimachinery.schema.nodes import Findings
     from kinds.custom.version import CustomVersion
@@ -93,16 +98,16 @@ def judged(value: Obj, schema: Obj, place: str = "", unknown: list[str] | None =
 
 
 def _fields(schema: Obj, value: Obj, place: str = "") -> Iterator[tuple[str, Any, Obj]]:
-    """What the value has, with its schema, but for `own` fields."""
-    for name, said in schema["properties"].items():
-        if name in value and "properties" in said:
-            yield from _fields(said, value[name], f"{place}{name}.")
-        elif name in value and "own" not in said:
-            yield place + name, value[name], said
+    """Yields (path, value, schema) for each field that is set, except `own` fields."""
+    for name, field_schema in schema["properties"].items():
+        if name in value and "properties" in field_schema:
+            yield from _fields(field_schema, value[name], f"{place}{name}.")
+        elif name in value and "own" not in field_schema:
+            yield place + name, value[name], field_schema
 
 
 def _text(value: Any, between: str) -> str:
-    """As a flag has it."""
+    """Formats a configuration value as a flag value."""
     if isinstance(value, bool):
         return str(value).lower()
     if isinstance(value, dict) and "effect" in value:  # a taint
@@ -119,16 +124,16 @@ class Strict(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 def decode(data: bytes, kind: str, versions: Sequence[str], shape: type[T], group: str = GROUP) -> T:
-    """`shape` is `Strict`, and has `apiVersion` and `kind`. A version with a slash is of another group than `group`.
+    """Strictly decodes a configuration file into `shape`, a `Strict` with `apiVersion` and `kind`.
 
-    Raises ValueError with one sentence.
+    A version with a slash names its own API group instead of `group`. Raises ValueError.
     """
     named = [one if "/" in one else f"{group}/{one}" for one in versions]
     return _converted(*parse(data, kind, named), shape)
 
 
 def decode_part(data: bytes, name: str, shape: type[T]) -> T:
-    """That field of a file without `kind`, as the oldest ones are. Raises ValueError with one sentence."""
+    """Decodes one top-level field of a legacy configuration file without `kind`. Raises ValueError."""
     given, repeated = yaml_body.parse(data)
     if not isinstance(given, dict) or name not in given:
         raise ValueError(f"{name} is missing")
@@ -153,7 +158,7 @@ def _explain(text: str) -> str:
 
 
 def without_nulls(value: Any) -> Any:
-    """A field that is null counts as absent."""
+    """Returns the value with all null fields removed, recursively: null counts as absent."""
     if isinstance(value, dict):
         return {key: without_nulls(one) for key, one in value.items() if one is not None}
     return [without_nulls(one) for one in value] if isinstance(value, list) else value

@@ -1,8 +1,8 @@
-"""One request and its answer, as ASGI sees them.
+"""The ASGI request/response cycle.
 
-Replaces uvicorn's `RequestResponseCycle` at a third of its cost: it sends head and body of an answer in one write (one
+Replaces uvicorn's `RequestResponseCycle` at a third of its cost: it sends a response's head and body in one write (one
 TLS record, one system call), checks all header lines together, and creates an asyncio event only if a task waits. Our
-own applications can send a complete answer without ASGI messages: see `Cycle.respond`.
+own applications can send a complete response without ASGI messages: see `Cycle.respond`.
 """
 
 import asyncio
@@ -34,7 +34,10 @@ _CLOSING = b"connection: close"
 
 
 class Cycle(ABC):
-    """`body` grows until `more_body` is False. `disconnected` is set when the client has gone."""
+    """One HTTP request and its response.
+
+    `body` grows until `more_body` is False. `disconnected` is set when the client has gone.
+    """
 
     __slots__ = (
         "_chunked", "_connection", "_expects_continue", "_gathered", "_has_news", "_head", "_is_head", "_left",
@@ -109,7 +112,7 @@ class Cycle(ABC):
     # -- Called by the connection
 
     def add(self, body: bytes) -> bool:
-        """More of the body has arrived. True: read no more of it until `flow.resume_reading`."""
+        """Appends received body bytes. Returns True if reading should pause until `flow.resume_reading`."""
         if self.response_complete:
             return False
         self.body = self.body or bytearray()  # bytes would be copied for each of many small pieces
@@ -118,7 +121,7 @@ class Cycle(ABC):
         return len(self.body) > HIGH_WATER_LIMIT
 
     def wake(self) -> None:
-        """There is something to `receive`: more of the body, its end, or the end of the connection."""
+        """Wakes `receive` for more body bytes, the end of the body, or a disconnect."""
         self._has_news = True
         if self._waiting is not None and not self._waiting.done():
             self._waiting.set_result(None)
@@ -152,7 +155,10 @@ class Cycle(ABC):
         await self._waiting
 
     async def gathered(self, most: int) -> None:
-        """Returns when the body is here, or over `most` bytes of it, or the client has gone, or all have no `room`."""
+        """Buffers the request body until it is complete or exceeds `most` bytes.
+
+        Also returns if the client disconnects, or the server's shared buffer budget (`room`) is used up.
+        """
         self._invite()
         while self.more_body and not self.disconnected and len(self.body) <= most:
             if (more := len(self.body) - HIGH_WATER_LIMIT - self._gathered) > 0:
@@ -164,7 +170,7 @@ class Cycle(ABC):
             await self._news()
 
     async def send(self, message: Message) -> None:
-        """Raises RuntimeError for messages in the wrong order, as uvicorn does."""
+        """Implements ASGI's `send`. Raises RuntimeError for messages in the wrong order, as uvicorn does."""
         if self._connection.flow.write_paused and not self.disconnected:
             await self._connection.flow.drain()
         if self.disconnected:
@@ -187,12 +193,12 @@ class Cycle(ABC):
         return self._connection.flow.write_paused
 
     def stream(self, data: bytes) -> None:
-        """Sends more of an answer that has begun. Check `is_paused` before, since this never waits."""
+        """Sends another chunk of a started response. It never waits, so check `is_paused` first."""
         if not self.disconnected:
             self._body(data, True)
 
     def _settle(self) -> None:
-        """Called when the answer begins."""
+        """Marks the response as started."""
         self.response_started = True
         self._connection.state.answered(self)
         if self._expects_continue and self.more_body:  # the client may or may not send the body now
@@ -208,7 +214,7 @@ class Cycle(ABC):
 
     @abstractmethod
     def respond(self, status: int, headers: Sequence[Header], body: bytes) -> None:
-        """Sends a whole answer at once; adds the headers for its length and for closing the connection."""
+        """Sends a complete response, adding the headers for its length and for closing the connection."""
 
     @abstractmethod
     def _begin(self, status: int, headers: Sequence[Header]) -> None: ...
@@ -218,10 +224,12 @@ class Cycle(ABC):
     def _continue(self) -> None: ...
     @abstractmethod
     def _close(self) -> None:
-        """Ends an answer so that the client knows it to be incomplete."""
+        """Aborts a response so that the client knows it is incomplete."""
 
 
 class Http1Cycle(Cycle):
+    """One request and its response over HTTP/1.1."""
+
     __slots__ = ()
     _connection: "ServiceProtocol"
 
@@ -235,11 +243,11 @@ class Http1Cycle(Cycle):
         if not self.keep_alive:
             lines.append(_CLOSING)
         head = _head(status, lines)
-        answer = head if self._is_head else head + body
+        response = head if self._is_head else head + body
         if self.keep_alive:
-            self._connection.outbox.send(self._connection.transport, answer)
+            self._connection.outbox.send(self._connection.transport, response)
         else:
-            self._connection.transport.write(answer)
+            self._connection.transport.write(response)
         self._complete()
 
     def _continue(self) -> None:
@@ -273,7 +281,7 @@ class Http1Cycle(Cycle):
         asyncio.get_running_loop().call_soon(self._flush_head)
 
     def _flush_head(self) -> None:
-        """Sends the head alone, since no body followed in the same turn of the event loop."""
+        """Sends the head alone, since no body followed in the same event-loop iteration."""
         head, self._head = self._head, b""
         if head and not self.disconnected:
             self._connection.transport.write(head)
@@ -308,7 +316,7 @@ class Http1Cycle(Cycle):
 
 
 def _head(status: int, lines: list[bytes]) -> bytes:
-    """The head of an answer. Raises RuntimeError if one of its lines contains a line break."""
+    """Encodes a response head. Raises RuntimeError if a header contains a line break."""
     text = b"".join(lines)
     if _CR in text or _LF in text:
         raise RuntimeError("a header holds a line break")

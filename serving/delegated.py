@@ -1,8 +1,8 @@
-"""Authentication and authorisation by the apiserver, for the HTTPS ports of other services.
+"""Delegated authentication and authorization for the HTTPS ports of components other than the apiserver.
 
-Client certificates are checked here; tokens are checked by a TokenReview, rights by a SubjectAccessReview. Answers
-are cached for a short time, as in upstream's kubelet (tokens 2 minutes, a yes 5 minutes, a no 30 s). While the
-apiserver does not answer, only requests with cached answers are allowed.
+Client certificates are verified locally, tokens by a TokenReview, permissions by a SubjectAccessReview. Results are
+cached as in upstream's kubelet (tokens 2 minutes, allowed 5 minutes, denied 30 s). While the apiserver is unavailable,
+only requests with cached results are allowed.
 """
 
 import asyncio
@@ -50,19 +50,22 @@ class ResourceAttributes:
 
 @dataclass(frozen=True, slots=True)
 class PathAttributes:
+    """The nonResourceAttributes of a SubjectAccessReview."""
+
     verb: str
     path: str
 
 
 class NotAsked(Exception):
-    """The apiserver did not say whether the user has the right. Clients get code 500: they may try again."""
+    """The SubjectAccessReview could not be made. Clients get status 500 and may retry."""
 
 
 class DelegatedAuth:
-    """One for each service. With `anonymous`, requests without credentials reach the authorizer as system:anonymous.
+    """Authenticates and authorizes a component's requests through the apiserver.
 
-    Without `tokens`, bearer tokens are ignored. `who` returns the user of a certificate; without it, certificates are
-    ignored. `authorizer` sends the SubjectAccessReviews instead of `client`.
+    With `anonymous`, requests without credentials reach the authorizer as system:anonymous. Without `tokens`, bearer
+    tokens are ignored. `who` maps a certificate to its user; without it, certificates are ignored. `authorizer` sends
+    the SubjectAccessReviews instead of `client`.
     """
 
     def __init__(
@@ -95,7 +98,10 @@ class DelegatedAuth:
     async def authenticate(
         self, headers: Mapping[str, str], certificate: bytes | None, others: Sequence[bytes] = ()
     ) -> User | None:
-        """None if the answer must be 401. `headers` by lower-case name; `others`: more certificates that were sent."""
+        """Returns the request's user, or None for status 401.
+
+        `headers` have lower-case names; `others` are the intermediate certificates that the client sent.
+        """
         if certificate is not None and self._who is not None:
             try:
                 if (user := self._who(certificate, others, headers)) is not None:
@@ -110,43 +116,45 @@ class DelegatedAuth:
         return ANONYMOUS if self._anonymous else None
 
     async def authorize(self, user: User, attributes: ResourceAttributes | PathAttributes) -> tuple[bool, str]:
-        """Whether the user has the right, and a reason for people to read. Raises NotAsked."""
+        """Returns whether the user is allowed, and a human-readable reason. Raises `NotAsked`."""
         # The admin.conf of earlier versions is in system:masters, and only the apiserver knows if it was revoked.
         if "system:masters" in user.groups and user.name != revocations.ADMIN:
             return True, ""
-        kept = self._verdicts.get((user, attributes))
-        if kept is not None:
-            return kept
+        cached = self._verdicts.get((user, attributes))
+        if cached is not None:
+            return cached
         try:
             async with self._reviews if user is ANONYMOUS else nullcontext():
-                answer = await self._authorizer.create(
+                review = await self._authorizer.create(
                     "/apis/authorization.k8s.io/v1/subjectaccessreviews", _question(user, attributes)
                 )
         except failures() as error:
             log.warning("cannot ask the apiserver whether %s may %s: %s", user.name, attributes, error)
             raise NotAsked("the apiserver cannot be asked") from error
-        status = answer.get("status") or {}
+        status = review.get("status") or {}
         verdict = (bool(status.get("allowed")) and not status.get("denied"), str(status.get("reason", "")))
         self._verdicts.put((user, attributes), verdict, ALLOWED_SECONDS if verdict[0] else DENIED_SECONDS)
         return verdict
 
     async def _review(self, token: str) -> User | None:
-        kept = self._tokens.get(token)
-        if kept is not None:
-            return kept
+        cached = self._tokens.get(token)
+        if cached is not None:
+            return cached
         body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
         try:
             async with self._reviews:
-                answer = await self._client.create("/apis/authentication.k8s.io/v1/tokenreviews", body)
+                review = await self._client.create("/apis/authentication.k8s.io/v1/tokenreviews", body)
         except failures() as error:
             log.warning("cannot have a token reviewed by the apiserver: %s", error)
             return None
-        status = answer.get("status") or {}
+        status = review.get("status") or {}
         if not status.get("authenticated"):
             return None
-        found = status.get("user") or {}
-        extra = {key: tuple(values) for key, values in (found.get("extra") or {}).items()}
-        user = User(found.get("username", ""), tuple(found.get("groups") or ()), found.get("uid", ""), extra)
+        user_info = status.get("user") or {}
+        extra = {key: tuple(values) for key, values in (user_info.get("extra") or {}).items()}
+        user = User(
+            user_info.get("username", ""), tuple(user_info.get("groups") or ()), user_info.get("uid", ""), extra
+        )
         self._tokens.put(token, user, TOKEN_SECONDS)
         return user
 

@@ -20,7 +20,7 @@ _END = b"\r\n\r\n"
 
 
 class Head:
-    """`scope` is ASGI's without the parts of a single request: copy it. `notes` belong to the application."""
+    """A parsed request line and headers. Copy the ASGI `scope` for each request; `notes` is the application's cache."""
 
     __slots__ = ("_memory", "body_bytes", "notes", "scope")
 
@@ -36,19 +36,22 @@ class Head:
 
     @staticmethod
     def of(connection: dict[str, Any], method: bytes, url: bytes, headers: list[tuple[bytes, bytes]]) -> "Head":
-        """`connection` has the rest of the scope. Raises ValueError or httptools.HttpParserError for a bad head."""
+        """Validates and parses a request head; `connection` has the per-connection part of the scope.
+
+        Raises ValueError or httptools.HttpParserError.
+        """
         validate_head(url, headers)
         raw_path, _, query = url.partition(b"?")
         if url[:1] != b"/" or b"#" in url:
             parsed = httptools.parse_url(url)
             raw_path, query = parsed.path or b"/", parsed.query or b""
         path = urllib.parse.unquote(raw_path.decode("ascii"))
-        asked = {"method": method.decode("ascii"), "path": path, "raw_path": raw_path, "query_string": query}
-        return Head({**connection, **asked, "headers": headers})
+        request_fields = {"method": method.decode("ascii"), "path": path, "raw_path": raw_path, "query_string": query}
+        return Head({**connection, **request_fields, "headers": headers})
 
 
 class Heads:
-    """Caches heads that come a second time: each takes some KB, and most name an object that is not asked for again."""
+    """Caches request heads on their second use: each takes some KB, and most are never repeated."""
 
     __slots__ = ("_seen", "known")
 
@@ -73,7 +76,7 @@ class Heads:
         return found, end
 
     def keep(self, data: bytes, end: int, head: Head) -> None:
-        """`data` must hold one whole request, which keeps the connection open, and no part of another."""
+        """Caches a head if it was seen recently. `data` must be exactly one complete keep-alive request."""
         # The parser skips empty lines around a request. They must not be cached as its body.
         if int(dict(head.scope["headers"]).get(b"content-length", 0)) != len(data) - end:
             return

@@ -1,4 +1,4 @@
-"""Pages that every service has: health (`/readyz?verbose` names its one check, `/readyz/ping`), metrics, version."""
+"""The endpoints that every component serves: /healthz, /livez and /readyz (one check, `ping`), /metrics, /version."""
 
 import json
 from collections.abc import Mapping
@@ -16,7 +16,7 @@ PLAIN = "text/plain; charset=utf-8"
 
 
 class Api(Protocol):
-    """A part of the Kubernetes API that a service answers on its port, behind an APIService."""
+    """An aggregated API that a component serves on its own port, behind an APIService."""
 
     #: The paths that it answers itself.
     prefixes: tuple[str, ...]
@@ -25,13 +25,13 @@ class Api(Protocol):
         """The permission that a client needs for this request."""
 
     async def answer(self, method: str, path: str, query: Mapping[str, str], accept: str) -> Obj:
-        """Raises StatusError."""
+        """Handles a request and returns the response object. Raises StatusError."""
 
 
 class HealthApp:
-    """The ASGI application of a service's health and metrics port.
+    """The ASGI application of a component's health and metrics port.
 
-    Health is for everybody; with `auth`, the apiserver decides who may read the other pages.
+    Health endpoints are public; with `auth`, the others need delegated authorization.
     """
 
     def __init__(self, auth: DelegatedAuth | None = None, api: Api | None = None) -> None:
@@ -47,9 +47,9 @@ class HealthApp:
             text = f"[+]ping ok\n{endpoint} check passed\n" if verbose else "ok"
             await answer(send, *((200, text) if only in ("", "ping") else (404, "404 page not found\n")))
             return
-        refusal = await self._refusal(scope, path) if self._auth is not None else None
-        if refusal is not None:
-            await answer(send, *refusal)
+        denial = await self._refusal(scope, path) if self._auth is not None else None
+        if denial is not None:
+            await answer(send, *denial)
             return
         if self._api is not None and path.startswith(self._api.prefixes):
             query = dict(parse_qsl(scope["query_string"].decode("latin-1"), True))

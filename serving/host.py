@@ -34,7 +34,9 @@ RELOAD_SECONDS = 1.0
 
 
 def small_app(answer: Callable[[str, str], tuple[int, bytes, str, *tuple[tuple[bytes, bytes], ...]]]) -> App:
-    """Plain ASGI for a few pages. `answer` gets path and client's address; returns status, body, type and headers."""
+    """Returns a minimal ASGI application. The handler maps (path, client IP) to (status, body, media
+    type, *headers).
+    """
 
     async def serve(scope: Any, receive: Any, send: Any) -> None:
         status, body, kind, *more = answer(scope["path"], (scope["client"] or ("",))[0])
@@ -80,7 +82,7 @@ class HttpServer:
         return lambda: ServiceProtocol(config, self.state, {}, loop)
 
     async def start(self, listener: socket.socket | None = None) -> None:
-        """`listener` is the result of `listen`, which is called otherwise. Raises OSError like that."""
+        """Starts serving on `listener`, or else binds the configured address. Raises OSError."""
         listener = listener or listen(self._address, self.port)
         try:
             self._listener = Listener(listener, self.protocols(), self._has_tls, self._accept_delay)
@@ -115,6 +117,8 @@ class HttpServer:
 
 
 class HttpsServer(HttpServer):
+    """An HTTPS server for an ASGI application, with SNI, client certificates and certificate reloading."""
+
     _has_tls = True
 
     def __init__(
@@ -134,12 +138,15 @@ class HttpsServer(HttpServer):
         polling: Polling | None = None,
         streams: int = 0,
     ) -> None:
-        """With `client_ca_files`, clients may present a certificate, which one of these authorities must have signed.
+        """With `client_ca_files`, clients may present a certificate, which one of these CAs must have signed.
 
-        With `any_certificate` it does not fail: the application checks the issuer for every request.
-        `security` is the header Strict-Transport-Security of all answers.
-        `by_name` has certificates and keys for clients that ask for one of these hosts; `*.` stands for one label.
-        With `streams`, clients may choose HTTP/2, and have so many requests on one connection.
+        - `any_certificate`: the handshake accepts any, and the application checks the issuer for every request.
+
+        - `security`: the Strict-Transport-Security header of all responses.
+
+        - `by_name`: certificate and key by SNI hostname; `*.` stands for one label.
+
+        - `streams`: enables HTTP/2, with this many concurrent requests per connection.
         """
         super().__init__(app, address, port, clock=clock)
         self._streams = streams

@@ -39,7 +39,7 @@ _MOST_RUNNING: Final = 4
 
 
 class RequestStream(Http2Stream):
-    """What carries one `Http2Cycle`. It counts among the connection's streams until its answer has left."""
+    """The HTTP/2 stream of one request. It counts as open until its response has been sent."""
 
     is_plain = True
 
@@ -138,7 +138,7 @@ class Http2Protocol(Http2Connection):
             self.close()
 
     def abandon(self) -> None:
-        """Called when the server stops: cancels the connection's requests without an answer."""
+        """Cancels the connection's requests without a response, when the server stops."""
         self.close()
         for stream in self.streams.values():
             self.on_reset(stream, NO_ERROR)
@@ -179,8 +179,8 @@ class Http2Protocol(Http2Connection):
             Http2Cycle.refuse(stream, error.status, str(error))
             return
         if lengths or not ends:  # as HTTP/1.1 says that a body follows
-            told = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
-            scope["headers"] = [*scope["headers"], told]
+            framing_header = (b"content-length", lengths[0].encode()) if lengths else (b"transfer-encoding", b"chunked")
+            scope["headers"] = [*scope["headers"], framing_header]
         if self.state.sends_away(self):
             self.go_away(MAX_STREAM_ID)  # requests that are on their way are still served
         cycle = stream.cycle = Http2Cycle(stream, scope, True, ("expect", "100-continue") in headers)

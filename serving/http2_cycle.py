@@ -1,4 +1,4 @@
-"""One request on a stream of HTTP/2: its head as ASGI's scope, and its answer as frames."""
+"""The ASGI request/response cycle on an HTTP/2 stream."""
 
 import asyncio
 import re
@@ -27,7 +27,7 @@ class Malformed(Exception):
 
 
 def scope_of(connection: dict[str, Any], heads: Heads, fields: Headers) -> dict[str, Any]:
-    """A new scope. Raises Malformed, or HeadError."""
+    """Builds an ASGI scope from HTTP/2 header fields. Raises `Malformed` or HeadError."""
     head = heads.known.get(fields)
     if head is None:
         head = _parse(connection, fields)
@@ -72,17 +72,19 @@ def _parse(connection: dict[str, Any], fields: Headers) -> Head:
 
 
 class Http2Cycle(Cycle):
+    """One request and its response over HTTP/2."""
+
     __slots__ = ()
     _connection: "RequestStream"
 
     @staticmethod
     def refuse(stream: "RequestStream", status: int, text: str) -> None:
-        """Answers a request that the application does not get."""
+        """Sends an error response without calling the application."""
         stream.state.outbox.unanswered += 1
         Http2Cycle(stream, {"method": "GET"}, True, False).respond(status, [TEXT], f"{text}\n".encode())
 
     async def run(self, app: App) -> None:
-        """Ends when the client has taken the whole answer: a server that stops waits for that."""
+        """Runs the application and waits until the response is sent, so that a graceful shutdown waits for it."""
         stream, task, self.task = self._connection, self.task, None
         try:
             await super().run(app)

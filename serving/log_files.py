@@ -1,7 +1,7 @@
-"""Serves a folder of log files to authorised readers, as upstream serves /var/log: listings and files.
+"""Serves a directory of log files to authorized readers, as upstream serves /var/log: listings and files.
 
-Links are followed only if they lead to files in the same folder. Pods may write into it, and a link of theirs could
-show any file of the host, so the check looks at the opened file, not at its name.
+Symlinks are followed only within that directory. Pods may write into it, and their symlinks could expose any file of
+the host, so the check applies to the opened file, not to its name.
 """
 
 import contextlib
@@ -22,21 +22,21 @@ TEXT = frozenset(range(0x20, 0x100)) | frozenset(b"\t\n\f\r\x1b")
 
 
 def add_log_files(app: FastAPI, folder: Path) -> None:
-    """Serves the folder at /logs/. Clients may request parts of files with the header Range."""
+    """Serves a directory at /logs/, with support for Range requests."""
 
     @app.api_route("/logs", methods=["GET", "HEAD"])
     @app.api_route("/logs/{name:path}", methods=["GET", "HEAD"])
     def show(name: str = "") -> Response:
-        found = _find(folder, name)
-        if found is None:
+        descriptor = _find(folder, name)
+        if descriptor is None:
             return HTMLResponse(_page("")) if not name else refusal(404, NOT_FOUND)
-        itself = f"/proc/self/fd/{found}"
+        itself = f"/proc/self/fd/{descriptor}"
         if not os.access(itself, os.R_OK):
-            os.close(found)
+            os.close(descriptor)
             return refusal(403, "403 Forbidden")
-        if stat.S_ISREG(os.fstat(found).st_mode):
+        if stat.S_ISREG(os.fstat(descriptor).st_mode):
             return _OpenFile(
-                found, path=itself, media_type=_kind(itself), headers={"x-content-type-options": "nosniff"}
+                descriptor, path=itself, media_type=_kind(itself), headers={"x-content-type-options": "nosniff"}
             )
         try:
             if name and not name.endswith("/"):
@@ -45,11 +45,11 @@ def add_log_files(app: FastAPI, folder: Path) -> None:
                 names = sorted(entry.name + ("/" if entry.is_dir(follow_symlinks=False) else "") for entry in entries)
             return HTMLResponse(_page("".join(f'<a href="{quote(name)}">{html.escape(name)}</a>\n' for name in names)))
         finally:
-            os.close(found)
+            os.close(descriptor)
 
 
 class _OpenFile(FileResponse):
-    """Closes its file descriptor after the answer."""
+    """Closes its file descriptor after the response."""
 
     def __init__(self, descriptor: int, **options: Any) -> None:
         self._descriptor = descriptor
@@ -63,13 +63,13 @@ class _OpenFile(FileResponse):
 
 
 def _find(folder: Path, name: str) -> int | None:
-    """Opens a file or folder in `folder` with O_PATH; it is opened for reading only after the check."""
+    """Opens a path within the log directory with O_PATH; it is opened for reading only after the check."""
     with contextlib.suppress(OSError, ValueError):
-        found = os.open(folder / name.lstrip("/"), os.O_PATH | os.O_CLOEXEC)
-        place, kind = Path(os.readlink(f"/proc/self/fd/{found}")), os.fstat(found).st_mode
+        descriptor = os.open(folder / name.lstrip("/"), os.O_PATH | os.O_CLOEXEC)
+        place, kind = Path(os.readlink(f"/proc/self/fd/{descriptor}")), os.fstat(descriptor).st_mode
         if place.is_relative_to(folder.resolve()) and (stat.S_ISREG(kind) or stat.S_ISDIR(kind)):
-            return found
-        os.close(found)
+            return descriptor
+        os.close(descriptor)
     return None
 
 

@@ -1,15 +1,15 @@
-"""Sends answers that are ready in the same turn of the event loop together, at its end.
+"""Sends the responses of one event-loop iteration together, at its end.
 
-Requests often wait for the same thing, since the store answers many at once. Each write wakes its reader, which may
-take the processor from the server while it is about to make the next answer; writes in quick succession wake readers
-only once. If no other request is waiting, an answer is sent at once.
+The datastore often completes many requests at once. Each write wakes its reader, which may preempt the server before
+the next response; writes in quick succession wake readers only once. If no other request is in flight, a response is
+sent at once.
 """
 
 import asyncio
 
 
 class Outbox:
-    """One for all connections of a server. `unanswered` is the number of requests whose answers have not begun."""
+    """Batches response writes across a server's connections. `unanswered` counts requests without a response yet."""
 
     __slots__ = ("_held", "unanswered")
 
@@ -27,8 +27,8 @@ class Outbox:
             transport.write(answer)
 
     def flush(self) -> None:
-        """Call this before closing a connection, and before writing to it from outside of its next request."""
+        """Writes the held responses. Call it before closing a connection, or writing to it outside its next request."""
         held, self._held = self._held, []
-        for transport, answer in held:
+        for transport, response in held:
             if not transport.is_closing():
-                transport.write(answer)
+                transport.write(response)

@@ -1,4 +1,4 @@
-"""FastAPI applications that answer like upstream's services: errors are plain text, without redirects."""
+"""FastAPI applications that respond like upstream's components: plain-text errors, and no redirects."""
 
 from http import HTTPStatus
 
@@ -20,9 +20,9 @@ def plain_app(title: str) -> FastAPI:
     @app.exception_handler(HTTPException)
     async def refused(request: Request, error: HTTPException) -> Response:
         code = error.status_code
-        answer = refusal(code, NOT_FOUND if code == 404 else f"{code}: {HTTPStatus(code).phrase}")
-        answer.headers.update(error.headers or {})
-        return answer
+        response = refusal(code, NOT_FOUND if code == 404 else f"{code}: {HTTPStatus(code).phrase}")
+        response.headers.update(error.headers or {})
+        return response
 
     @app.exception_handler(RequestValidationError)
     async def misunderstood(request: Request, error: RequestValidationError) -> Response:

@@ -3,12 +3,12 @@
 - `scope["extensions"]["skiff.tls"]["client_certificate"]`: DER of the client's certificate, None without one. TLS has
   verified it, unless the server accepts any; then `client_chain` has the further certificates the client sent.
 - `scope["extensions"]["skiff.upgrade"]`, an `Upgrade` when the client asks for one: `await hijack()` returns the raw
-  connection after the request head, and the caller then answers on it. Until then the request is like any other.
-- `scope["extensions"]["skiff.answer"]`, the `Cycle`, for applications that send a complete answer at once.
+  connection after the request head, and the caller then responds on it. Until then the request is like any other.
+- `scope["extensions"]["skiff.answer"]`, the `Cycle`, for applications that send a complete response at once.
 - `scope["extensions"]["skiff.notes"]`, a dict shared by all requests of the connection whose heads differ in nothing
   but Content-Length, for what the application has derived from them.
 - `scope["extensions"]["skiff.guard"]` limits the connection until the application calls `mark_authenticated`.
-- The connection is closed if a head is too large or arrives too slowly, or if a body continues after its answer.
+- The connection is closed if a head is too large or arrives too slowly, or if a body continues after its response.
 """
 
 import asyncio
@@ -56,7 +56,7 @@ _ASGI = {"version": "3.0", "spec_version": "2.3"}
 
 
 class ServiceState(ServerState):
-    """Shared by all connections of one server."""
+    """The state shared by all connections of one HTTP server."""
 
     #: Each can `shutdown` and `abandon`.
     connections: set[Any]
@@ -87,7 +87,7 @@ class ServiceState(ServerState):
         self._standing: tuple[Header, ...] = ()
 
     def standing(self) -> tuple[Header, ...]:
-        """The headers of every answer: the date, and `more`."""
+        """Returns the headers that every response has: Date, and those in `more`."""
         second = int(self.clock.now())
         if second != self._second:
             self._second = second
@@ -133,7 +133,7 @@ class ServiceState(ServerState):
         self.tasks.add(cycle.task)
 
     def answered(self, cycle: Cycle) -> None:
-        """Called when the answer begins, or when there is none."""
+        """Records that a request's response has started, or that it ended without one."""
         self.outbox.unanswered -= 1
         if cycle.cohort:
             self.cohorts.answered(cycle.cohort)
@@ -176,7 +176,7 @@ class PipelineFlow(FlowControl):
 
 
 class Upgrade:
-    """A connection that the application may take over with `hijack`, once; nothing has been answered then."""
+    """An HTTP upgrade request. The application may take over the connection once with `hijack`, before responding."""
 
     def __init__(self, connection: "ServiceProtocol", protocol: str) -> None:
         self._connection = connection
@@ -187,7 +187,7 @@ class Upgrade:
 
 
 class ServiceProtocol(HttpToolsProtocol):
-    """We keep uvicorn's handling of keep-alive and shutdown, and replace its parsing of requests."""
+    """An HTTP/1.1 server connection, with uvicorn's keep-alive and shutdown handling and our own request parsing."""
 
     cycle: Cycle | None  # type: ignore[assignment]
     flow: PipelineFlow
@@ -340,7 +340,7 @@ class ServiceProtocol(HttpToolsProtocol):
         self.end()
 
     def end(self) -> None:
-        """Cancels the present request and answers nothing more; data that were written still reach the client."""
+        """Cancels the current request and sends no more responses; data already written still reaches the client."""
         if self._has_ended or self.transport.is_closing():
             return
         if not self.transport.can_write_eof():  # TLS: closing it waits for the peer to close, too
@@ -516,6 +516,6 @@ class ServiceProtocol(HttpToolsProtocol):
         return reader, writer
 
     def abandon(self) -> None:
-        """Called when the server stops: cancels the connection's requests without an answer."""
+        """Cancels the connection's requests without a response, when the server stops."""
         self._cancel_requests()
         self.transport.close()

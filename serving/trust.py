@@ -1,7 +1,7 @@
-"""The authorities that the apiserver trusts, for services that must accept the same clients.
+"""Tracks the client CAs that the apiserver trusts, for components that must accept the same clients.
 
-The apiserver publishes them in ConfigMap kube-system/extension-apiserver-authentication: the authority of client
-certificates, and the one of proxies that name their users in headers.
+The apiserver publishes the client CA and the front-proxy (requestheader) CA in the ConfigMap
+kube-system/extension-apiserver-authentication.
 """
 
 import json
@@ -28,7 +28,7 @@ REFRESH_SECONDS, RETRY_SECONDS = 60.0, 5.0
 
 
 class KnownClients:
-    """Clients with a certificate from an authority in a file, which may change at any time."""
+    """Authenticates client certificates against a CA file, which may change at any time."""
 
     def __init__(self, file: Path, clock: Clock) -> None:
         """Raises FileNotFoundError, or ValueError naming the file."""
@@ -40,15 +40,15 @@ class KnownClients:
 
 
 def lasting_file(content: bytes) -> Path:
-    """For libraries that only read files. It ends with the process: after a kill, nothing is left in a folder."""
+    """Returns the path of an in-memory file, for libraries that only read files. It disappears with the process."""
     return Path(f"/proc/self/fd/{memory_file(content)}")
 
 
 class ClusterTrust:
-    """`files` contain the authorities for TLS; `user` returns the user of a certificate."""
+    """Authenticates client and front-proxy certificates with the apiserver's CAs; `files` has these CAs for TLS."""
 
     def __init__(self, client: RestClient, clock: Clock, clients: Path | None = None) -> None:
-        """With `clients`, a file of authorities, only the proxies' authority is read from the apiserver."""
+        """With `clients`, a client CA file, only the front-proxy CA is read from the apiserver."""
         self._client = client
         self._clock = clock
         # TLS requests client certificates only if it has an authority. Nobody has the key of this one.
@@ -69,7 +69,7 @@ class ClusterTrust:
         return self._clients.user(der, others, headers)
 
     async def follow(self) -> None:
-        """Runs for ever; while the apiserver does not answer, the last known authorities stay valid."""
+        """Refreshes the CAs forever. While the apiserver is unavailable, the last known CAs stay in use."""
         while True:
             try:
                 await self.look()
@@ -79,7 +79,7 @@ class ClusterTrust:
                 await self._clock.sleep(RETRY_SECONDS)
 
     async def look(self) -> None:
-        """Raises StatusError, a transport error, or ValueError if the data do not have the apiserver's format."""
+        """Loads the CAs from the ConfigMap. Raises StatusError, a transport error, or ValueError for malformed data."""
         data = (await self._client.get(CONFIG_MAP)).get("data") or {}
         keys = "username-headers", "uid-headers", "group-headers", "extra-headers-prefix"
         headers = ([name.lower() for name in _words(data, f"requestheader-{key}")] for key in keys)

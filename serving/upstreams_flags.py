@@ -1,4 +1,4 @@
-"""The flags that all of upstream's programs have."""
+"""The flags that all upstream Kubernetes components have."""
 
 import re
 from ssl import TLSVersion
@@ -23,20 +23,20 @@ _TLS["VersionTLS13"] = TLSVersion.TLSv1_3
 
 
 def declare(flags: FlagSet, more_switches: str = "", more_texts: str = "") -> None:
-    """`more_…`: names of upstream's flags that this program accepts with any value, since they have no effect here."""
+    """Declares the shared flags. `more_switches` and `more_texts` name boolean and string flags without effect here."""
     flags.integer("v", 0, "verbosity of the log: 4 and more show debugging", 0)
     flags.choice("logging-format", "text", ("text", "json"), "form of log lines")
     flags.choice("tls-min-version", "", tuple(_TLS), "oldest version of TLS that is spoken: 1.2, or 1.3")
-    which = "suites of TLS 1.2, by Go's names (default: those of OpenSSL)"
-    flags.add(Flag("tls-cipher-suites", (), which, "strings", parse_suites, repeated=True))
-    which = "not supported: OpenSSL takes `Groups` from the file that OPENSSL_CONF names"
-    flags.add(Flag("tls-curve-preferences", "", which, "ints", _no_curves))
+    help_text = "suites of TLS 1.2, by Go's names (default: those of OpenSSL)"
+    flags.add(Flag("tls-cipher-suites", (), help_text, "strings", parse_suites, repeated=True))
+    help_text = "not supported: OpenSSL takes `Groups` from the file that OPENSSL_CONF names"
+    flags.add(Flag("tls-curve-preferences", "", help_text, "ints", _no_curves))
     flags.boolean("disable-http2-serving", False, "the apiserver speaks only HTTP/1.1, as the other services do")
     flags.integer(
         "http2-max-streams-per-connection", 0, "requests that a client may have on one connection (0: 100)", 0
     )
-    which = "features to switch on or off; most have no effect here"
-    flags.switches("feature-gates", which, known=lambda: orjson.loads(definitions.data("features.json")))
+    help_text = "features to switch on or off; most have no effect here"
+    flags.switches("feature-gates", help_text, known=lambda: orjson.loads(definitions.data("features.json")))
     flags.add(Flag("version", False, "prints the version and ends; v1.37.0-NAME: reports this", "bool", _version))
     for name in f"{_SWITCHES} {more_switches}".split():
         flags.boolean(name, False, "accepted, without effect")
@@ -49,7 +49,7 @@ def handshakes(values: Values) -> Handshakes:
 
 
 def streams(values: Values) -> int:
-    """As `HttpsServer` takes them."""
+    """Returns the maximum number of HTTP/2 streams per connection, or 0 if HTTP/2 is disabled."""
     return 0 if values["disable-http2-serving"] else values["http2-max-streams-per-connection"] or 100
 
 

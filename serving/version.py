@@ -21,6 +21,6 @@ VERSION = {
 
 @publish
 def build_info() -> Iterator[Family]:
-    """Alerts use this metric to find clusters that run mixed versions."""
+    """Yields the kubernetes_build_info metric, which alerts use to detect version skew."""
     names = [re.sub("([A-Z])", r"_\1", name).lower() for name in VERSION]
     yield Family("kubernetes_build_info", "gauge", "The version, in labels", [(labelled(names, VERSION.values()), 1)])

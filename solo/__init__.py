@@ -1,8 +1,8 @@
-"""A whole control plane in one process, without root or containers: for `skiff.testing`, `skiff envtest`, `skiff dev`.
+"""A single-process control plane, without root or containers, for `skiff.testing`, `skiff envtest` and `skiff dev`.
 
-The services are those of a real cluster and talk to each other over HTTP and gRPC, but through connections in memory
-(`wires.py`). So a running cluster is only memory, and a fork of the process is a second cluster: `__main__.py` starts
-one, waits until it is idle, and then forks the process for each test.
+The components are those of a real cluster and speak HTTP and gRPC, but over in-memory connections (`wires.py`). A
+running cluster is therefore only process memory, and a fork is a second cluster: `__main__.py` starts a cluster, waits
+until it is idle, and forks it for each test.
 
-Begin with `control_plane.py`, which starts the services, then `forks.py`, which makes the copies.
+Begin with `control_plane.py`, which starts the components, then `forks.py`, which makes the copies.
 """

@@ -1,7 +1,7 @@
-"""`python -P -S -m solo FD FOLDER PACKAGES…`: starts a cluster, and forks it for each connection to the socket FD.
+"""`python -P -S -m solo FD DIR PACKAGES…`: starts a cluster, and forks it for each connection to the socket FD.
 
 `skiff.testing` starts this process with a listening socket, to which it connects later. When its standard input is
-closed, the process removes FOLDER, which has its socket and log, and ends. PACKAGES are folders with installed
+closed, the process removes DIR, which has its socket and log, and exits. PACKAGES are directories with installed
 packages: with `-S`, Python itself does not look for them, and runs no `.pth` files, which can take longer than its own
 start.
 """
@@ -15,7 +15,7 @@ from solo import quick_imports
 
 def main() -> None:
     sys.path += sys.argv[3:]
-    keeper = hurry()
+    import_cache = hurry()
     import shutil
     import socket
     import tempfile
@@ -26,24 +26,24 @@ def main() -> None:
 
     listener = socket.socket(fileno=int(sys.argv[1]))
     quiet_logs()
-    with suppress(SystemExit), tempfile.TemporaryDirectory(prefix="keys-", dir=sys.argv[2]) as folder:
-        original = Original(Path(folder), keeper.recall())
-        original.make()
-        keeper.remember(original.plane.kept)
-        keeper.end()
-        original.serve(listener)
+    with suppress(SystemExit), tempfile.TemporaryDirectory(prefix="keys-", dir=sys.argv[2]) as directory:
+        template = Original(Path(directory), import_cache.recall())
+        template.make()
+        import_cache.remember(template.plane.kept)
+        import_cache.end()
+        template.serve(listener)
     shutil.rmtree(sys.argv[2])
 
 
 def hurry() -> quick_imports.Keeper:
-    """Makes the imports that follow quicker. Call `end` of the result after them."""
+    """Installs the import cache and disables garbage collection. Call `end` on the result after the imports."""
     gc.disable()  # Nearly all objects live until the first fork; collections would make the start a tenth longer.
-    keeper = quick_imports.Keeper(quick_imports.place())
-    keeper.begin()
+    import_cache = quick_imports.Keeper(quick_imports.place())
+    import_cache.begin()
     # Parts of libraries that nobody uses here: uvicorn's command line, and the configuration of its logs.
     unused = {"uvicorn.main": SimpleNamespace(Server=None, main=None, run=None), "logging.config": SimpleNamespace()}
     sys.modules.update(unused)  # type: ignore[arg-type]
-    return keeper
+    return import_cache
 
 
 if __name__ == "__main__":

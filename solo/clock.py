@@ -5,10 +5,10 @@ import heapq
 import time
 from collections import Counter
 
-#: When the same length is waited for this often, it is a regular check, such as a sync every 30 s, and no appointment.
+#: A sleep duration seen this often counts as periodic, such as a sync every 30 s, and not as a deadline.
 REGULAR = 3
-#: Shorter waits count as equal if they differ by less than a tenth of a second, such as the checks for silent nodes.
-#: Longer ones must be exactly equal, so that a CronJob's waits for its next run stay appointments.
+#: Shorter sleeps, such as node health checks, are compared to a tenth of a second. Longer ones must be exactly equal,
+#: so that a CronJob's next run stays a deadline.
 SHORT_SECONDS = 55.0
 MOST_LENGTHS = 1000
 
@@ -19,7 +19,7 @@ class ClusterClock:
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
         self._ahead = 0.0
-        #: When it is over, a number that no other has, what ends the wait, and whether it is an appointment.
+        #: A heap of (due time, sequence number, future, whether it is a deadline).
         self._sleepers: list[tuple[float, int, asyncio.Future[None], bool]] = []
         self._sequence = 0
         self._lengths: Counter[float] = Counter()
@@ -45,10 +45,10 @@ class ClusterClock:
         """Like `sleep`, but `advance` always stops at its end, even if it repeats very often."""
         await self._wait(seconds, True)
 
-    async def _wait(self, seconds: float, is_appointment: bool) -> None:
+    async def _wait(self, seconds: float, is_deadline: bool) -> None:
         due, wake = self.monotonic() + seconds, self._loop.create_future()
         self._sequence += 1
-        heapq.heappush(self._sleepers, (due, self._sequence, wake, is_appointment))
+        heapq.heappush(self._sleepers, (due, self._sequence, wake, is_deadline))
         if self._sleepers[0][2] is wake:
             self._set_timer()
         await wake
@@ -59,8 +59,8 @@ class ClusterClock:
         self._ahead += seconds
 
     def next_appointment(self) -> float:
-        """Seconds until the next appointment; infinite if there is none. Regular checks do not count."""
-        dues = (due for due, _, wake, is_appointment in self._sleepers if is_appointment and not wake.done())
+        """Returns the seconds until the next non-periodic timer, or infinity if there is none."""
+        dues = (due for due, _, wake, is_deadline in self._sleepers if is_deadline and not wake.done())
         return min(dues, default=float("inf")) - self.monotonic()
 
     def ring(self) -> None:

@@ -1,7 +1,7 @@
-"""Starts the store, the apiserver, the controllers and the scheduler in one event loop.
+"""Starts the datastore, the apiserver, the controllers and the scheduler in one event loop.
 
-Clients outside the process use TLS and client certificates. The services inside use connections in memory without TLS,
-and tokens that are created for this process.
+External clients use TLS and client certificates. The components use in-memory connections without TLS, and tokens
+generated for this process.
 """
 
 import asyncio
@@ -45,7 +45,7 @@ _ACCOUNT_GROUPS = "system:serviceaccounts,system:serviceaccounts:kube-system"
 USERS = {
     "system:kube-controller-manager": "",
     "system:kube-scheduler": "",
-    "system:solo": "system:masters",  # plays all nodes, and does what the test asks for
+    "system:solo": "system:masters",  # simulates nodes and serves the test's calls
     **{_ACCOUNT + (entry.account or name): _ACCOUNT_GROUPS for name, entry in ENTRIES.items()},
 }
 
@@ -64,7 +64,10 @@ class KnownToken:
 
 
 class ControlPlane:
-    """Call `start` once, then `listen` in each fork. `folder` gets private keys: only its owner may look into it."""
+    """All control-plane components in one process. Call `start` once, then `listen` in each fork.
+
+    Private keys are written to the given directory, so only its owner may have access.
+    """
 
     def __init__(self, folder: Path, clock: Clock, kept: Kept | None = None) -> None:
         """`kept` is what an earlier start has saved, see `kept.py`."""
@@ -74,19 +77,19 @@ class ControlPlane:
         self._rng = system_rng()
         self._tokens = {name: self._rng.getrandbits(128).to_bytes(16, "big").hex() for name in USERS}
         self._server: PreparedServer
-        #: Through which all clients outside the process come.
+        #: The middleware that handles all requests of external clients.
         self.door: Door
 
     async def start(self) -> None:
-        """Starts everything except the public port. Returns when the services have read the first objects."""
+        """Starts everything except the public port. Returns once the components have read the initial objects."""
         loop = cluster_loop()
-        authority = CertificateAuthority.create("kubernetes")
+        issuer = CertificateAuthority.create("kubernetes")
         names = ["localhost", "*.default.svc"]  # the latter for webhooks behind a Service
         pairs = {
-            "ca": authority.pair(),
-            "server": authority.issue("kube-apiserver", dns=names, ips=[ADDRESS], usages=Usage.SERVER),
-            "admin": authority.issue("kubernetes-admin", organizations=["system:masters"]),
-            "sa": authority.issue("service-accounts"),  # RSA would take 100 ms
+            "ca": issuer.pair(),
+            "server": issuer.issue("kube-apiserver", dns=names, ips=[ADDRESS], usages=Usage.SERVER),
+            "admin": issuer.issue("kubernetes-admin", organizations=["system:masters"]),
+            "sa": issuer.issue("service-accounts"),  # RSA would take 100 ms
         }
         for name, pair in pairs.items():  # `KeyPair.write` would wait for the disk, but these end with the process
             (self.folder / f"{name}.crt").write_bytes(pair.certificate)
@@ -109,22 +112,22 @@ class ControlPlane:
             for patch in settled(meta, [], self.clock.now()):  # or else the controller would write them in every start
                 await client.patch(patch.path, patch.body)
             self.kept = await keeping.gathered(f"http://{STORE}:2379", self.clock)
-        folder = self.folder
-        ca = folder / "ca.crt"
-        accounts = f"--root-ca-file={ca}", f"--service-account-private-key-file={folder / 'sa.key'}"
-        signing = f"--cluster-signing-cert-file={ca}", f"--cluster-signing-key-file={folder / 'ca.key'}"
+        directory = self.folder
+        ca = directory / "ca.crt"
+        accounts = f"--root-ca-file={ca}", f"--service-account-private-key-file={directory / 'sa.key'}"
+        signing = f"--cluster-signing-cert-file={ca}", f"--cluster-signing-key-file={directory / 'ca.key'}"
         self.start_controllers([*accounts, *signing])
         await self.start_scheduler()
-        files = folder / "server.crt", folder / "server.key", [ca]
+        files = directory / "server.crt", directory / "server.key", [ca]
         self.door = Door(app, lambda: machine.space.revision)
         self._server = PreparedServer(self.door, ADDRESS, 0, *files, clock=self.clock, any_certificate=True)
         self._server.prepare()
         self.door.connections = self._server.state.connections
 
     async def start_apiserver(self, chosen: options.Options, port: int, has_objects: bool) -> App:
-        """Returns what a server for clients from outside has to serve, as soon as it is ready. `port` will be theirs.
+        """Starts the apiserver and returns its ASGI application once it is ready.
 
-        With `has_objects`, the store was filled before.
+        `port` is the port for external clients. `has_objects` means that the datastore is already populated.
         """
         loop = cluster_loop()
         assembly = Assembly(chosen, self.clock)
@@ -148,35 +151,36 @@ class ControlPlane:
         return client
 
     def write_tokens(self, others: str = "") -> Path:
-        """The file for --token-auth-file, with which the users inside the process and `others` are known."""
+        """Writes the --token-auth-file with the internal users and the lines `others`. Returns its path."""
         lines = [f'{self._tokens[name]},{name},{name},"{groups}"\n' for name, groups in USERS.items()]
         file = self.folder / "tokens.csv"
         file.write_text("".join([*lines, others]))
         return file
 
     def _flags(self) -> list[str]:
-        folder = self.folder
+        directory = self.folder
         return [
             f"--etcd-servers=http://{STORE}:2379",
             f"--bind-address={ADDRESS}",
-            f"--tls-cert-file={folder / 'server.crt'}",
-            f"--tls-private-key-file={folder / 'server.key'}",
-            f"--client-ca-file={folder / 'ca.crt'}",
-            f"--token-auth-file={folder / 'tokens.csv'}",
+            f"--tls-cert-file={directory / 'server.crt'}",
+            f"--tls-private-key-file={directory / 'server.key'}",
+            f"--client-ca-file={directory / 'ca.crt'}",
+            f"--token-auth-file={directory / 'tokens.csv'}",
             "--service-cluster-ip-range=10.96.0.0/16",
             "--kubelet-preferred-address-types=InternalIP",
             "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
-            f"--service-account-key-file={folder / 'sa.crt'}",
-            f"--service-account-signing-key-file={folder / 'sa.key'}",
+            f"--service-account-key-file={directory / 'sa.crt'}",
+            f"--service-account-signing-key-file={directory / 'sa.key'}",
         ]
 
     async def grant_controllers(self) -> None:
+        """Creates the additional RBAC objects that the controllers need."""
         client = self.client("system:solo")
         for path, body in additions((await client.get(ROLES))["items"], {}):
             await client.create(path, body)
 
     def start_controllers(self, arguments: list[str]) -> None:
-        """`arguments` are flags of the controller manager."""
+        """Starts the controller manager with the command-line flags `arguments`."""
         values = flags().parse(arguments)
         shared = self.client("system:kube-controller-manager")
 
@@ -185,7 +189,7 @@ class ControlPlane:
 
         manager = Manager(values, shared, self.clock, of_account)
         for runner in manager.runners:
-            runner.longest_rest = 0.0  # tests would take a cluster that rests for one that has settled
+            runner.longest_rest = 0.0  # tests would mistake a pause for a settled cluster
         spawn(manager.run(), "controllers")
 
     async def start_scheduler(self) -> None:
@@ -204,7 +208,7 @@ class ControlPlane:
 
 
 class PreparedServer(HttpsServer):
-    """Creates everything that needs no port before the fork, so that forks share it."""
+    """An HTTPS server that sets up everything except its port before the fork, so that forks share it."""
 
     def prepare(self) -> None:
         self._prepared = super().protocols()
@@ -214,7 +218,7 @@ class PreparedServer(HttpsServer):
 
 
 def forget_garbage() -> None:
-    """Call it before a fork. Later garbage collections then skip all present objects, and do not copy shared pages."""
+    """Freezes all current objects before a fork, so that garbage collection does not copy shared pages."""
     gc.freeze()
     gc.enable()
     gc.set_threshold(COLLECT_AFTER)

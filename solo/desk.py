@@ -1,4 +1,4 @@
-"""Serves the calls of `skiff.testing`: objects by short names, the cluster's time, its nodes, and a report."""
+"""The control API behind `skiff.testing`: object access, the clock, simulated nodes, faults and failure reports."""
 
 import asyncio
 import logging
@@ -22,18 +22,18 @@ from solo.players import BEAT_SECONDS, Players
 from solo.wires import cluster_loop
 
 OWNER = "skiff-testing"
-#: `advance` moves the clock to the next appointment (a CronJob's next run, the end of a back-off). Between appointments
-#: it moves in steps, so that regular checks run after each step. The steps grow with the time that has passed.
+#: `advance` moves the clock to the next deadline (a CronJob's next run, the end of a back-off). In between it moves in
+#: steps, so that periodic checks run. The steps grow with the elapsed time.
 STEP_SECONDS, STEP_PART, SHORTEST_STEP_SECONDS = 1.0, 0.05, 0.1
 REPORTED_EVENTS = 40
-#: An operator is at rest if it asks for nothing this long after the last event or answer; kopf waits 0.1 s for more.
+#: An operator is idle if it sends no request this long after the last event or response; kopf waits 0.1 s for more.
 QUIET_SECONDS = 0.3
-#: If `settle` gives up, it looks this long who is busy.
+#: If `settle` times out, it samples requests this long to name the busy clients.
 LOOK_SECONDS = 1.0
 
 
 class RecentLog(logging.Handler):
-    """The last warnings and errors of all services."""
+    """A log handler that buffers the latest warnings and errors of all components."""
 
     def __init__(self) -> None:
         super().__init__(logging.WARNING)
@@ -45,7 +45,7 @@ class RecentLog(logging.Handler):
 
 
 class Desk(Objects):
-    """`skiff.testing` calls the public methods by name; arguments and answers are JSON."""
+    """The control API of a test cluster. `skiff.testing` calls its methods by name, with JSON arguments and results."""
 
     def __init__(
         self, client: RestClient, clock: ClusterClock, players: Players, door: Door, log: RecentLog, folder: Path
@@ -63,7 +63,7 @@ class Desk(Objects):
     # Time and nodes
 
     async def advance(self, seconds: float) -> None:
-        """Advances the cluster's clock in steps; after each step, the services do everything that has become due."""
+        """Advances the cluster's clock in steps, and lets the components finish all due work after each step."""
         loop = cluster_loop()
         passed = 0.0
         await loop.rest()
@@ -79,7 +79,7 @@ class Desk(Objects):
             await loop.rest()
 
     async def settle(self, seconds: float) -> None:
-        """Waits until the services have nothing left to do at this moment, and clients ask for nothing more."""
+        """Waits until the components are idle and external clients have stopped sending requests."""
         loop = cluster_loop()
         try:
             async with asyncio.timeout(seconds):
@@ -91,12 +91,12 @@ class Desk(Objects):
             raise ObjectRefused(f"the cluster is not at rest after {seconds:g} s; {await self._busy()}") from None
 
     async def _busy(self) -> str:
-        before = await self._client.get(traffic.PATH)  # from now on, the apiserver notes who asks
+        before = await self._client.get(traffic.PATH)  # makes the apiserver record requests
         await asyncio.sleep(LOOK_SECONDS)
         notes = (await self._client.get(traffic.PATH, {"after": str(before["number"])}))["notes"]
         counts = Counter(f"{user} ({agent}): {verb} {what}" for _, _, user, agent, verb, what, *_ in notes)
-        asked = "; ".join(f"{who}, {count} times" for who, count in counts.most_common(5))
-        return f"requests in {LOOK_SECONDS:g} s: {asked or 'none'}"
+        summary = "; ".join(f"{who}, {count} times" for who, count in counts.most_common(5))
+        return f"requests in {LOOK_SECONDS:g} s: {summary or 'none'}"
 
     async def add_nodes(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
         await self._players.add(names, capacity, labels)
@@ -105,7 +105,10 @@ class Desk(Objects):
         self._players.silence(name, is_silent)
 
     async def play(self, labels: str, script: Obj) -> None:
-        """`script` has fields of `fates.Script` by name, quantities as text."""
+        """Sets the simulated behaviour of the pods that match a label selector.
+
+        `script` maps field names of `Script` to values; quantities are strings.
+        """
         try:
             pods = parse_labels(labels)
         except ValueError as error:
@@ -130,13 +133,13 @@ class Desk(Objects):
     # Clients from outside
 
     async def requests(self) -> list[tuple[Any, ...]]:
-        """Those since the last call."""
-        asked = [astuple(one) for one in self._door.requests]
+        """Returns the requests of external clients recorded since the last call."""
+        recorded = [astuple(request) for request in self._door.requests]
         self._door.requests.clear()
-        return asked
+        return recorded
 
     async def refuse(self, trouble: Obj) -> None:
-        """`trouble` has fields of `door.Trouble` by name."""
+        """Starts injecting a fault into API requests. The argument maps field names of `Trouble` to values."""
         verbs = ("", "write", *READS, *WRITES)
         if trouble["verb"] not in verbs:
             raise ObjectRefused(f"verb: {trouble['verb']!r} is none of {', '.join(verbs[1:])}")
@@ -146,23 +149,24 @@ class Desk(Objects):
         self._door.begin(Trouble(**trouble))
 
     async def accept(self, number: int) -> None:
-        """Ends the trouble with this number."""
+        """Removes the injected fault with this number."""
         self._door.troubles = [one for one in self._door.troubles if one.number != number]
 
     async def kill(self, what: str) -> None:
+        """Simulates an apiserver crash by dropping all external connections."""
         if what != "apiserver":
             raise ObjectRefused(f"{what!r} cannot be killed, only 'apiserver'; for nodes, there is silence('node-1')")
         self._door.break_connections()
 
     async def chaos(self, seed: int | None) -> None:
-        """Begins, or without a seed ends, troubles at random."""
+        """Starts random fault injection, or stops it if `seed` is None."""
         self._door.dice = None if seed is None else seeded(seed)
         self._chaos += [] if seed is None else [seed]
 
     # After a failure
 
     async def report(self) -> str:
-        """Events and log lines, the newest last."""
+        """Returns recent Events and log lines for a failed test, newest last."""
         events = (await self._client.get("/api/v1/events")).get("items") or []
         events.sort(key=lambda event: event.get("lastTimestamp") or event["metadata"]["creationTimestamp"])
         lines = []

@@ -1,6 +1,6 @@
-"""The apiserver as clients outside the process see it: notes what they ask, and refuses what the test wants refused.
+"""Records the API requests of external clients and injects the faults that a test has configured.
 
-The cluster's own services do not come through this door.
+The cluster's own components bypass this layer.
 """
 
 import asyncio
@@ -24,13 +24,13 @@ READS = ("get", "list", "watch")
 WRITES = ("create", "update", "patch", "delete", "deletecollection")
 #: Older requests are forgotten, since `skiff dev` may run for days.
 MOST_REQUESTS = 100_000
-#: With chaos, the share of requests that have a trouble, and of those after which all connections break.
+#: In chaos mode, the fraction of requests that get a fault, and the fraction that drop all connections.
 TROUBLED, BROKEN = 0.1, 0.02
 
 
 @dataclass(slots=True)
 class NotedRequest:
-    """`code` is 0 if there was no answer, `changed` whether the request has changed something in the cluster."""
+    """A recorded API request. `code` is 0 without a response; `changed` is whether it modified any object."""
 
     client: str
     verb: str
@@ -41,33 +41,37 @@ class NotedRequest:
     changed: bool = False
 
     def note_answer(self, body: bytes, revision: int) -> None:
-        """`revision` is the store's before the request. The answer to a write that changed nothing has an older one."""
-        answer = _read(body)
-        meta = answer.get("metadata") or {}
+        """Sets `name` and `changed` from the response body of a write.
+
+        `revision` is the datastore's revision before the request; a no-op write returns no newer resourceVersion.
+        """
+        response = _read(body)
+        meta = response.get("metadata") or {}
         self.name = self.name or meta.get("name", "")
         if self.verb == "deletecollection":
-            self.changed = bool(answer.get("items", True))
+            self.changed = bool(response.get("items", True))
         else:
-            self.changed = answer.get("kind") == "Status" or int(meta.get("resourceVersion") or 0) > revision
+            self.changed = response.get("kind") == "Status" or int(meta.get("resourceVersion") or 0) > revision
 
 
 @dataclass(slots=True)
 class Trouble:
-    """Which requests it meets, and what happens to them. An empty text means any."""
+    """An injected fault: the requests it matches, and their error or delay. An empty string matches anything."""
 
     verb: str = ""
     resource: str = ""
     client: str = ""
-    #: None: the apiserver answers as always; 0: the connection breaks.
+    #: The HTTP status. None: the apiserver responds normally; 0: the connection is dropped.
     code: int | None = None
-    #: How long the answer takes.
+    #: The delay of the response.
     seconds: float = 0.0
     #: For how many more requests; None: without end.
     times: int | None = None
-    #: By which the test ends it.
+    #: The ID by which the test removes the fault.
     number: int = 0
 
     def meets(self, one: NotedRequest) -> bool:
+        """Returns whether the fault applies to the request."""
         return (
             self.times != 0
             and (self.verb in ("", one.verb) or (self.verb == "write" and one.verb in WRITES))
@@ -77,7 +81,7 @@ class Trouble:
 
 
 class NotedResponse:
-    """Both ways to answer, that of `serving.cycle.Cycle` and ASGI's. Each answer is noted before the client gets it."""
+    """Records a response before the client receives it, whether sent through `serving.cycle.Cycle` or ASGI."""
 
     def __init__(self, door: "Door", request: NotedRequest, cycle: Any, is_dry: bool) -> None:
         self._door = door
@@ -122,18 +126,20 @@ class NotedResponse:
 
 
 class Door:
+    """ASGI middleware in front of the apiserver that records resource requests and injects faults."""
+
     def __init__(self, app: App, revision: Callable[[], int]) -> None:
         self._app = app
         self.revision = revision
         #: All that are open at present.
         self.connections: Collection[Any] = ()
-        #: Each from its answer on, or from its end without one.
+        #: A request is added when its response starts, or when it ends without a response.
         self.requests: deque[NotedRequest] = deque(maxlen=MOST_REQUESTS)
         self.troubles: list[Trouble] = []
-        #: Draws the troubles while there is chaos.
+        #: The random generator of chaos mode; None if that is off.
         self.dice: Rng | None = None
         self._watches: list[tuple[NotedRequest, Any]] = []
-        #: When a client has asked or been told something last, by the loop's time; later if an answer is delayed.
+        #: Loop time of the last request or response; in the future while a response is delayed.
         self.heard_at = 0.0
 
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
@@ -144,39 +150,40 @@ class Door:
         target = head.target
         cycle = scope["extensions"]["skiff.answer"]
         client = head.headers.get("user-agent", "")
-        one = NotedRequest(client, target.verb, subject(target), target.namespace, target.name)
-        trouble = self._trouble(one)
-        self.hear(trouble.seconds if trouble is not None else 0.0)
-        if trouble is not None:
-            await asyncio.sleep(trouble.seconds)
-            if trouble.code == 0:
-                self.requests.append(one)
+        request = NotedRequest(client, target.verb, subject(target), target.namespace, target.name)
+        fault = self._trouble(request)
+        self.hear(fault.seconds if fault is not None else 0.0)
+        if fault is not None:
+            await asyncio.sleep(fault.seconds)
+            if fault.code == 0:
+                self.requests.append(request)
                 self.break_connections(cycle)
                 return
-        answer = scope["extensions"]["skiff.answer"] = NotedResponse(self, one, cycle, "dryRun" in head.query)
-        if trouble is not None and trouble.code:
-            await _refuse(trouble.code, target, answer.send)
+        recorder = scope["extensions"]["skiff.answer"] = NotedResponse(self, request, cycle, "dryRun" in head.query)
+        if fault is not None and fault.code:
+            await _refuse(fault.code, target, recorder.send)
             return
-        watch = one, cycle
-        if one.verb == "watch":
+        watch = request, cycle
+        if request.verb == "watch":
             self._watches.append(watch)
         try:
-            await self._app(scope, receive, answer.send)
+            await self._app(scope, receive, recorder.send)
         finally:
-            if not one.code:  # the client has not waited for the answer
-                self.requests.append(one)
-            if one.verb == "watch":
+            if not request.code:  # the client left before the response
+                self.requests.append(request)
+            if request.verb == "watch":
                 self._watches.remove(watch)
 
     def hear(self, delay: float = 0.0) -> None:
+        """Records client activity at `delay` seconds from now."""
         self.heard_at = max(self.heard_at, asyncio.get_running_loop().time() + delay)
 
     def _trouble(self, one: NotedRequest) -> Trouble | None:
-        for trouble in self.troubles:
-            if trouble.meets(one):
-                if trouble.times is not None:
-                    trouble.times -= 1
-                return trouble
+        for fault in self.troubles:
+            if fault.meets(one):
+                if fault.times is not None:
+                    fault.times -= 1
+                return fault
         if self.dice is None:
             return None
         if self.dice.random() < BROKEN:
@@ -189,14 +196,14 @@ class Door:
     # Connections
 
     def begin(self, trouble: Trouble) -> None:
-        """Watches that are open already break, if it meets them."""
+        """Activates a fault. Unless it is only a delay, matching open watches are disconnected."""
         self.troubles.append(trouble)
-        for one, cycle in list(self._watches):
-            if trouble.code is not None and trouble.meets(one):
+        for request, cycle in list(self._watches):
+            if trouble.code is not None and trouble.meets(request):
                 self.break_connections(cycle)
 
     def break_connections(self, cycle: Any = None) -> None:
-        """All of them, or only that of one request."""
+        """Drops all client connections, or only the connection of the request `cycle`."""
         for connection in list(self.connections):
             if isinstance(connection, ServiceProtocol) and (cycle is None or connection.cycle is cycle):
                 connection.abandon()

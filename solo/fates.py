@@ -1,4 +1,4 @@
-"""What a test says about pods on played nodes, by labels or annotations: what they do and answer. Pure."""
+"""The behaviour of pods on simulated nodes, as a test configures it by label selector or annotation. No I/O."""
 
 import ipaddress
 import shlex
@@ -66,14 +66,14 @@ class Pod(msgspec.Struct):
 
     @property
     def closed_gates(self) -> list[str]:
-        """The types of the conditions that others have to make True before the pod is Ready."""
+        """The condition types of the readiness gates that are not True yet."""
         gates = [one["conditionType"] for one in self.spec.readinessGates]
         return [gate for gate in gates if not any((c.type, c.status) == (gate, "True") for c in self.status.conditions)]
 
 
 @dataclass(frozen=True, slots=True)
 class Script:
-    """What a pod does."""
+    """The simulated behaviour of a pod: state, timing, logs, exec output, ports and resource usage."""
 
     #: One of FATES.
     fate: str = "Running"
@@ -88,47 +88,49 @@ class Script:
     logs: str = ""
     #: Command, also as a pattern such as `cat *` -> what it prints, or its exit code.
     commands: Mapping[str, str | int] = field(default_factory=dict)
-    #: Port -> the port on loopback where its server listens, or the page that it answers to every HTTP request.
+    #: Maps a pod port to the loopback port of its server, or to the body returned for every HTTP request.
     ports: Mapping[int, int | str] = field(default_factory=dict)
     cpu: Quantity = ZERO
     memory: Quantity = ZERO
 
     @property
     def ends(self) -> bool:
-        """Whether containers end by themselves."""
+        """Whether the containers exit on their own."""
         return self.fate in FINAL or self.fate in ("CrashLoopBackOff", "OOMKilled")
 
     def answer(self, command: Sequence[str]) -> str | int | None:
-        """None if the test gives no answer to the command."""
+        """Returns the output or exit code configured for an exec command, or None."""
         text = shlex.join(command)
         return next((answer for pattern, answer in self.commands.items() if fnmatchcase(text, pattern)), None)
 
 
 @dataclass(frozen=True, slots=True)
 class ScriptRule:
+    """Overrides of the simulated behaviour for the pods that match a label selector."""
+
     pods: Selector
     #: Fields of Script by name. What is missing stays as earlier rules say.
     said: Mapping[str, Any]
 
 
 def script(pod: Pod, rules: Sequence[ScriptRule] = (), known: Mapping[str, Any] | None = None) -> Script:
-    """What the rules for the pod's labels say, the last one first; the pod's annotations take precedence over them.
+    """Returns a pod's simulated behaviour. Annotations override rules, and later rules override earlier rules.
 
-    `known` are fields of Script for what nobody has said anything about.
+    `known` holds defaults for fields of `Script`.
     """
     belongs_to_job = any(owner.kind == "Job" for owner in pod.metadata.ownerReferences)
-    said: dict[str, Any] = {"fate": "Completed" if belongs_to_job else "Running", **(known or {})}
+    fields: dict[str, Any] = {"fate": "Completed" if belongs_to_job else "Running", **(known or {})}
     for rule in rules:
         if rule.pods.matches(pod.metadata.labels):
             # The first pattern that fits a command answers it, so the later rule's patterns come first.
-            commands = {**rule.said.get("commands", {}), **said.get("commands", {}), **rule.said.get("commands", {})}
-            ports = {**said.get("ports", {}), **rule.said.get("ports", {})}
-            said |= {**rule.said, "commands": commands, "ports": ports}
+            commands = {**rule.said.get("commands", {}), **fields.get("commands", {}), **rule.said.get("commands", {})}
+            ports = {**fields.get("ports", {}), **rule.said.get("ports", {})}
+            fields |= {**rule.said, "commands": commands, "ports": ports}
     for annotation, text in pod.metadata.annotations.items():
         if parse := _PARSERS.get(annotation):
             with suppress(ValueError):
-                said[annotation.partition("/")[2].replace("-", "_")] = parse(text)
-    return Script(**said)
+                fields[annotation.partition("/")[2].replace("-", "_")] = parse(text)
+    return Script(**fields)
 
 
 def address(network: str, number: int) -> str:

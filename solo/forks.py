@@ -1,8 +1,7 @@
-"""Starts one cluster, waits until it is idle, and forks the process for each connection.
+"""The fork server: starts one cluster, waits until it is idle, and forks it for each connection.
 
-Each connection has a cluster of its own. The first line tells the client the cluster's address and keys. After that the
-client sends one line of JSON for each call and gets one as the answer. When the connection ends, the cluster ends, so
-it never outlives its test.
+The first line on a connection gives the client its cluster's address and keys. After that, each call and each response
+is one line of JSON. The cluster exits when the connection closes, so it never outlives its test.
 """
 
 import asyncio
@@ -52,7 +51,7 @@ class Original:
         self.desk: Desk
 
     def make(self) -> None:
-        """Afterwards the process has no threads, and can be forked. It ends if standard input is closed meanwhile."""
+        """Starts the cluster and leaves the process without threads, ready to fork. Exits if stdin closes meanwhile."""
         definitions.file()  # says what a new clone lacks; the apiserver would try again for ever
         self.loop.add_reader(sys.stdin, sys.exit)
         self.loop.run_until_complete(self._make())
@@ -69,7 +68,7 @@ class Original:
         await self.loop.rest()
 
     def serve(self, listener: socket.socket) -> None:
-        """Returns when standard input is closed, that is when the process ends that started this one."""
+        """Forks a cluster for each connection. Returns when stdin closes, that is when the parent process exits."""
         forget_garbage()
         is_first = True
         signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes forks that have ended
@@ -101,7 +100,7 @@ class Original:
             self.loop.run_until_complete(self._attend(connection))
             status = 0
         except ConnectionError:
-            pass  # the test has ended without waiting for the answer
+            pass  # the test exited before the response
         except BaseException:  # noqa: BLE001 - the test shows it; the log would end with this process
             traceback.print_exc()
         finally:
@@ -121,23 +120,23 @@ class Original:
 
 
 async def play(loop: ClusterLoop, client: RestClient, clock: ClusterClock, count: int, folder: Path) -> Players:
-    """Adds `count` nodes that are played. `folder` has a server's certificate and key, for their API."""
-    players = Players(client, clock, has_events=True)
-    await players.start()
-    await players.add([f"node-{number}" for number in range(1, count + 1)], {}, {})
-    ports = PodPorts(players, clock)
+    """Starts `count` simulated nodes. `folder` holds the serving certificate and key for their kubelet API."""
+    fake_nodes = Players(client, clock, has_events=True)
+    await fake_nodes.start()
+    await fake_nodes.add([f"node-{number}" for number in range(1, count + 1)], {}, {})
+    ports = PodPorts(fake_nodes, clock)
     serving: list[asyncio.Task[int]] = []
 
     async def kubelet_port(host: str, port: int) -> int:
         if not serving:
             from solo import kubelets  # few tests need it
 
-            serving.append(asyncio.ensure_future(kubelets.Kubelets(players, ports, clock).start(folder)))
+            serving.append(asyncio.ensure_future(kubelets.Kubelets(fake_nodes, ports, clock).start(folder)))
         return await asyncio.shield(serving[0])
 
     loop.lead(NODE_NETWORK.removesuffix("0.0"), kubelet_port)
     loop.lead(POD_NETWORK.removesuffix("0.0"), ports.at)
-    return players
+    return fake_nodes
 
 
 async def _answer(call: Coroutine[Any, Any, Any]) -> dict[str, Any]:

@@ -1,7 +1,7 @@
-"""What later starts need not compute again, besides imports (`quick_imports.py`): the first objects and the schemas.
+"""Caches the bootstrap objects and API schemas between starts; `quick_imports.py` caches the imports.
 
-The first start on a machine creates roles, APIServices, priority levels and so on like a real cluster. Later ones begin
-with a store that has them.
+The first start on a machine creates roles, APIServices, priority levels and so on like a real cluster. Later starts
+begin with a populated datastore.
 """
 
 import re
@@ -24,7 +24,10 @@ _TIME = re.compile(rb'"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"')
 
 
 async def gathered(store: str, clock: Clock) -> Kept:
-    """`store` is the URL of a store in which nobody except the apiserver has created anything yet."""
+    """Returns the bootstrap objects and schemas to cache.
+
+    `store` is the URL of a datastore to which only the apiserver has written so far.
+    """
     client = EtcdClient([store], clock=clock)
     found = await client.range(*_ALL)
     await client.close()
@@ -33,7 +36,10 @@ async def gathered(store: str, clock: Clock) -> Kept:
 
 
 def used(kept: Kept | None) -> Objects:
-    """The objects; none if the schemas have changed since. Call it before anything else needs a schema."""
+    """Loads the cached schemas and returns the cached objects, or no objects if the schemas have changed.
+
+    Call it before anything else needs a schema.
+    """
     if kept is None or kept[0] != _files():
         return ()
     build.prepare(kept[1])
@@ -41,7 +47,7 @@ def used(kept: Kept | None) -> Objects:
 
 
 def created(objects: Objects, now: float) -> Iterator[tuple[bytes, bytes]]:
-    """The same objects, as if they had been created at `now`."""
+    """Yields the objects with all timestamps set to `now`."""
     time = f'"{timestamps.format(now)}"'.encode()
     return ((key, _TIME.sub(time, value)) for key, value in objects)
 

@@ -1,4 +1,4 @@
-"""The API of the played nodes: `kubectl logs`, `exec` and `port-forward` get the answers that the test gives.
+"""The kubelet API of simulated nodes: `kubectl logs`, `exec` and `port-forward` return what the test configured.
 
 All nodes share one HTTPS port, which is opened when the apiserver first connects to one of them.
 """
@@ -26,7 +26,7 @@ NO_ANSWER = 127
 
 
 class Kubelets:
-    """An ASGI application, and the backend of the streaming server that the CRI shim uses, too."""
+    """The fake kubelet API: an ASGI application, and a backend for the streaming server that the CRI shim also uses."""
 
     def __init__(self, players: Players, ports: PodPorts, clock: Clock) -> None:
         self._players = players
@@ -35,7 +35,7 @@ class Kubelets:
         self._streaming = StreamingServer(self, clock)
 
     async def start(self, folder: Path) -> int:
-        """Returns the port. `folder` has the server's certificate and key."""
+        """Starts the HTTPS server and returns its port. `folder` holds the serving certificate and key."""
         await self._streaming.start(ADDRESS, 0)
         server = HttpsServer(
             own_process_only(self), ADDRESS, 0, folder / "server.crt", folder / "server.key", clock=self._clock
@@ -102,16 +102,16 @@ class Kubelets:
 
     async def exec(self, ticket: Ticket, channels: CommandChannels) -> int:
         pod = self._players.pod(*ticket.target.split("/"))
-        answer = self._players.script(pod).answer(ticket.command) if pod is not None else None
-        if isinstance(answer, int):
-            return answer
-        write, text = channels.stdout, answer
+        result = self._players.script(pod).answer(ticket.command) if pod is not None else None
+        if isinstance(result, int):
+            return result
+        write, text = channels.stdout, result
         if text is None:
             write = channels.stderr or write
             text = f"{ticket.command[0]}: this node is played, and has no answer to this\n"
         if write is not None:
             await write(text.encode())
-        return NO_ANSWER if answer is None else 0
+        return NO_ANSWER if result is None else 0
 
     async def attach(self, ticket: Ticket, channels: CommandChannels) -> int:
         """Shows the log until the client leaves or the pod ends."""

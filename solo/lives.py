@@ -1,4 +1,4 @@
-"""Decides the course of one pod on a played node by the kubelet's rules: states, restarts and back-offs. Pure."""
+"""Simulates a pod's lifecycle by the kubelet's rules: container states, restarts and back-offs. No I/O."""
 
 from dataclasses import dataclass, field
 from operator import attrgetter
@@ -20,9 +20,9 @@ ENDED = ("Succeeded", "Failed")
 
 @dataclass(slots=True)
 class Life:
-    """Call `go_on`, then write `status`; again when the returned time is over, or after the script has changed.
+    """The state machine of a simulated pod. All its containers behave alike.
 
-    All containers of the pod do the same.
+    Call `go_on`, then write `status`. Repeat after the returned delay, or when the configured behaviour changes.
     """
 
     pod: Pod
@@ -44,7 +44,7 @@ class Life:
     since: dict[str, tuple[str, str]] = field(default_factory=dict)
     #: What `toolbox.py` knows of the pod.
     known: Obj = field(default_factory=dict)
-    #: When the node first played the pod; its deadline counts from then.
+    #: When the node first saw the pod; activeDeadlineSeconds counts from then.
     taken_at: float = 0.0
     #: Reason and message if the node has ended the pod.
     verdict: Obj = field(default_factory=dict)
@@ -54,7 +54,7 @@ class Life:
         return "running" in self.state
 
     def go_on(self, script: Script, now: float) -> float | None:
-        """Does what is due. Returns the seconds until there is more to do; None if nothing will happen by itself."""
+        """Makes the state transitions that are due. Returns the seconds until the next, or None if none is pending."""
         self.taken_at, limit = self.taken_at or now, self.pod.spec.activeDeadlineSeconds
         left = self.taken_at + limit - now if limit else None
         if left is not None and left <= 0 and self.phase not in ENDED:
@@ -105,7 +105,7 @@ class Life:
             self._end(Script("Failed", exit_code=KILLED), now)
 
     def events(self) -> list[tuple[str, str, str]]:
-        """What a kubelet records of the present trouble: type, reason and message."""
+        """Returns the (type, reason, message) of each Event that a kubelet would record for the current failure."""
         container, waiting = self.pod.spec.containers[0], self.state.get("waiting")
         if verdict := self.verdict:
             return [("Warning" if verdict["reason"] == "Evicted" else "Normal", verdict["reason"], verdict["message"])]

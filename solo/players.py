@@ -1,4 +1,4 @@
-"""Plays nodes: writes their status and the status of their pods through the API, as kubelets do, without containers.
+"""Simulated nodes: writes node and pod status through the API as kubelets do, without running containers.
 
 `lives.py` decides what happens to a pod. Controllers and schedulers see no difference from real nodes.
 """
@@ -35,12 +35,12 @@ NODE_NETWORK, POD_NETWORK = "10.1.0.0", "10.244.0.0"
 
 
 class Players:
-    """All nodes of a cluster and their pods."""
+    """A fake kubelet for all simulated nodes of a cluster and their pods."""
 
     def __init__(
         self, client: RestClient, clock: ClusterClock, beat_seconds: float = BEAT_SECONDS, has_events: bool = False
     ) -> None:
-        """With `has_events`, pods in trouble get the Events that a kubelet would write."""
+        """With `has_events`, failing pods get the Events that a kubelet would record."""
         self._client = client
         self._has_events = has_events
         #: By node, made at its first Event.
@@ -74,7 +74,7 @@ class Players:
     # Nodes
 
     async def add(self, names: list[str], capacity: dict[str, str], labels: dict[str, str]) -> None:
-        """Raises StatusError, for example if a name is taken."""
+        """Registers simulated nodes. Raises StatusError, for example if a name is taken."""
         self._names |= {name: next(self._node_addresses) for name in names}
         await asyncio.gather(*(self._add(name, capacity, labels) for name in names))
         for pod in self._pods.values():
@@ -91,6 +91,7 @@ class Players:
                 await self._client.create(LEASES, new_lease(name, self._clock.now()))
 
     def silence(self, name: str, is_silent: bool) -> None:
+        """Stops or resumes a node's heartbeats and status updates, to simulate an outage."""
         (self._silent.add if is_silent else self._silent.discard)(name)
         self._on_node(None, self._nodes.get(name))  # orders may have come meanwhile
 
@@ -100,7 +101,7 @@ class Players:
             await self.beat()
 
     async def beat(self) -> None:
-        """Renews the leases of all nodes that there are, except silent ones."""
+        """Renews the Leases of all existing nodes, except nodes in a simulated outage."""
         there = [name for name in self._names if self._nodes.get(name) and name not in self._silent]
         await asyncio.gather(*(self._renew(name) for name in there))
 
@@ -109,7 +110,7 @@ class Players:
         if not await self._write(self._client.patch, f"{LEASES}/{name}", lease, MERGE, once=True):
             await self._write(self._client.create, LEASES, lease, once=True)  # somebody has deleted it
         node = self._nodes.get(name)
-        self._on_node(None, node)  # an answer may have failed; it is not just repeated, since the order may change
+        self._on_node(None, node)  # redoes failed volume replies from the current request
         if node is not None and node.is_silent:
             # The node controller has given up the node and called its pods unready: the node says how they are.
             status = {"status": {"conditions": conditions(timestamps.format(self._clock.now()))}}
@@ -120,7 +121,7 @@ class Players:
                     self._play(life)
 
     def _on_node(self, old: Node | None, new: Node | None) -> None:
-        """Answers requests for folders that are used as volumes. No folder is made, since no container uses it."""
+        """Acknowledges requests for local volume directories without creating any, since no container uses them."""
         if new is None or new.metadata.name not in self._names or new.metadata.name in self._silent:
             return
         for volume, order in node_folders.notes(new.metadata.annotations).items():
@@ -136,14 +137,14 @@ class Players:
         return self._pods.get(f"{namespace}/{name}")
 
     def at(self, address: str) -> fates.Pod | None:
-        """The pod with this address, if it runs."""
+        """Returns the running pod with this IP address, or None."""
         return next((pod for pod in self._pods.indexed("address", address) if self.runs(pod)), None)
 
     def running(self) -> list[fates.Pod]:
         return [pod for pod in self._pods.values() if self.runs(pod)]
 
     def runs(self, pod: fates.Pod) -> bool:
-        """Whether its containers run: a pod in the phase Running may wait for their next start."""
+        """Returns whether the pod's containers are running; in the phase Running they may be waiting for a restart."""
         life = self._lives.get(pod.metadata.uid)
         return life is not None and life.runs
 
@@ -152,7 +153,7 @@ class Players:
         return life is not None and life.restarts > 0
 
     def follow(self, rule: fates.ScriptRule) -> None:
-        """Pods that run already do what the rule says, too."""
+        """Adds a behaviour rule, which also applies to pods that are already running."""
         self.rules.append(rule)
         if rule.said.keys() & fates.COURSE:
             for life in self._lives.values():
@@ -197,7 +198,7 @@ class Players:
                 self._play(life)
 
     def _new_life(self, pod: fates.Pod) -> Life:
-        """A pod that an earlier process has played keeps its address, its start time and its count of restarts."""
+        """Creates a pod's lifecycle, keeping the IP, start time and restart count from an earlier process."""
         addresses = (fates.address(POD_NETWORK, number) for number in self._addresses)
         address = pod.status.podIP or next(one for one in addresses if not self._pods.indexed("address", one))
         restarts = max((one.restartCount for one in pod.status.containerStatuses), default=0)
@@ -208,7 +209,7 @@ class Players:
             acting.cancel()
 
     def _play(self, life: Life) -> None:
-        """Plays the pod from its present state on, unless it is being deleted."""
+        """Restarts the pod's simulation from its current state, unless the pod is terminating."""
         meta = life.pod.metadata
         if meta.deletionTimestamp is None:
             self._stop(meta.uid)
@@ -282,11 +283,11 @@ class Players:
 
 
 def conditions(at: str) -> list[Obj]:
-    """Those of a healthy node."""
+    """Returns the conditions of a healthy node, with the timestamp `at`."""
     pressures = {"MemoryPressure": "SufficientMemory", "DiskPressure": "NoDiskPressure", "PIDPressure": "SufficientPID"}
-    said = [("Ready", "True", "Ready"), *((kind, "False", f"Has{reason}") for kind, reason in pressures.items())]
+    states = [("Ready", "True", "Ready"), *((kind, "False", f"Has{reason}") for kind, reason in pressures.items())]
     common = {"message": "played by skiff", "lastHeartbeatTime": at, "lastTransitionTime": at}
-    return [{"type": kind, "status": status, "reason": f"Kubelet{reason}", **common} for kind, status, reason in said]
+    return [{"type": kind, "status": status, "reason": f"Kubelet{reason}", **common} for kind, status, reason in states]
 
 
 def new_lease(name: str, now: float) -> Obj:
@@ -295,7 +296,7 @@ def new_lease(name: str, now: float) -> Obj:
 
 
 def new_node(name: str, address: str, capacity: dict[str, str], labels: dict[str, str], now: float) -> Obj:
-    room = {"cpu": "8", "memory": "32Gi", "ephemeral-storage": "100Gi", "pods": "110", **capacity}
+    resources = {"cpu": "8", "memory": "32Gi", "ephemeral-storage": "100Gi", "pods": "110", **capacity}
     info = dict.fromkeys(("machineID", "systemUUID", "bootID"), name)
     info |= dict.fromkeys(("kernelVersion", "osImage", "kubeProxyVersion"), "")
     info |= {"containerRuntimeVersion": "solo://1", "kubeletVersion": f"v{RELEASE}.0"}
@@ -306,8 +307,8 @@ def new_node(name: str, address: str, capacity: dict[str, str], labels: dict[str
     return {
         "metadata": {"name": name, "labels": {**named, **labels}},
         "status": {
-            "capacity": room,
-            "allocatable": room,
+            "capacity": resources,
+            "allocatable": resources,
             "addresses": [{"type": "InternalIP", "address": address}, {"type": "Hostname", "address": name}],
             "conditions": conditions(timestamps.format(now)),
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},

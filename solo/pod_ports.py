@@ -1,4 +1,4 @@
-"""The ports of played pods: a connection reaches a server of the test, or gets a page that the test has written."""
+"""The ports of simulated pods: a connection reaches a server of the test, or gets a static HTTP response."""
 
 import errno
 import os
@@ -13,6 +13,8 @@ ADDRESS = "127.0.0.1"
 
 
 class PodPorts:
+    """Maps the ports of simulated pods to loopback ports."""
+
     def __init__(self, players: Players, clock: Clock) -> None:
         self._players = players
         self._clock = clock
@@ -20,7 +22,7 @@ class PodPorts:
         self._pages: dict[str, HttpServer] = {}
 
     async def at(self, address: str, port: int) -> int:
-        """The port on loopback that stands for this port of the pod with this address. Raises OSError."""
+        """Returns the loopback port that serves a pod IP and port. Raises OSError if nothing listens there."""
         return await self.of(self._players.at(address), port)
 
     async def of(self, pod: fates.Pod | None, port: int) -> int:

@@ -1,4 +1,4 @@
-"""Makes later starts of `python -m solo` quicker than the first: a file keeps what the first one has computed.
+"""Caches the bytecode of all imported modules in one file, to speed up later starts of `python -m solo`.
 
 A third of the time for imports goes to finding and reading 1,200 files, with the same result each time. The file is in
 the user's cache, one for each Python environment. Modules that have changed since are imported as usual.
@@ -31,7 +31,7 @@ MOST_FILES = 4
 
 
 class Keeper:
-    """Call `begin` before the imports, and `end` after them."""
+    """A `sys.meta_path` finder that loads modules from the cache file. Call `begin` before the imports, `end` after."""
 
     def __init__(self, path: str | os.PathLike[str]) -> None:
         self._path = os.fspath(path)
@@ -56,7 +56,9 @@ class Keeper:
         sys.meta_path.insert(0, self)
 
     def end(self) -> None:
-        """Restores Python's own imports. A child process saves many new results, if there is one for `remember`."""
+        """Uninstalls the finder. After many misses, a child process rewrites the cache, if there is a
+        value to store.
+        """
         sys.meta_path.remove(self)
         if self._news > FEW and self._result is not None and os.fork() == 0:
             try:
@@ -68,14 +70,17 @@ class Keeper:
         self._modules, self._codes, self._kept = {}, {}, None
 
     def recall(self) -> Any:
-        """What an earlier start has passed to `remember`; None if any module that it imported has changed since."""
+        """Returns the value that an earlier start passed to `remember`, or None if any of its modules has changed."""
         others = (self._modules[name] for name in self._codes)
         if not self._has_changed and all(known is not None and _is_unchanged(known) for known in others):
             self._result = self._kept
         return self._result
 
     def remember(self, result: Any) -> None:
-        """Call it before `end`. `result` consists of plain types, and depends on nothing but the modules."""
+        """Stores a value in the cache; call it before `end`.
+
+        `result` must consist of plain types and depend only on the modules.
+        """
         if result is self._result and self._has_changed:  # a module that was imported after `recall` has changed
             result = None
         if result is not self._result:
@@ -104,8 +109,8 @@ class Keeper:
     def _write(self) -> None:
         import fcntl
 
-        folder, new = os.path.dirname(self._path), f"{self._path}.new"
-        os.makedirs(folder, mode=0o700, exist_ok=True)
+        directory, new = os.path.dirname(self._path), f"{self._path}.new"
+        os.makedirs(directory, mode=0o700, exist_ok=True)
         # Opened before the work, which would be useless if the folder is read-only.
         with open(os.open(new, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
             try:
@@ -126,7 +131,7 @@ class Keeper:
             file.write(marshal.dumps((modules, codes, self._result)))
             file.flush()
             os.replace(new, self._path)
-        for old in sorted(os.scandir(folder), key=lambda file: file.stat().st_mtime, reverse=True)[MOST_FILES:]:
+        for old in sorted(os.scandir(directory), key=lambda file: file.stat().st_mtime, reverse=True)[MOST_FILES:]:
             os.unlink(old)
 
 
@@ -163,7 +168,7 @@ def _described(name: str) -> tuple[Module, CodeType] | None:
 
 
 def place() -> str:
-    """The file for this version of Python and our format, with or without assertions, for these folders."""
+    """Returns the cache file's path for this Python version, cache format, optimization level and `sys.path`."""
     own = os.stat(__file__)
     parts = sys.version, str(sys.flags.optimize), str(own.st_mtime_ns), str(own.st_size), *sys.path
     cache = os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")

@@ -1,4 +1,4 @@
-"""The store of a test's cluster: etcd's services over `etcd_raft`'s state, without log and disk."""
+"""The in-memory datastore of a test cluster: the etcd API over `etcd_raft`'s state machine, without a Raft log."""
 
 import asyncio
 from collections.abc import Iterable
@@ -51,7 +51,7 @@ class OnlyMember:
         """Returns at once, since everything committed is already applied."""
 
     async def write_snapshot(self) -> None:
-        """Nothing is on a disk."""
+        """Does nothing, since this datastore is not persisted."""
 
     def members(self) -> list[Member]:
         return [Member(self.member_id, "default", (), ())]
@@ -72,7 +72,7 @@ def fill(machine: StoreMachine, content: Iterable[tuple[bytes, bytes]]) -> None:
 
 
 def offer_store(loop: ClusterLoop, clock: Clock, rng: Rng, machine: StoreMachine) -> Http2Host:
-    """Starts a store; connections to STORE on this loop reach it. The result can listen on ports, too."""
+    """Starts a datastore that this loop reaches at the host `STORE`. The returned server can also listen on ports."""
     served = Http2Host(services(OnlyMember(machine), machine, clock, rng, StoreLimits()))
     loop.offer(STORE, lambda: ServerConnection(served))
     return served

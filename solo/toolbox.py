@@ -1,8 +1,7 @@
-"""What containers of the image `skiff.local/toolbox` do on a played node, as far as their spec tells.
+"""Infers from a pod's spec how containers of the image `skiff.local/toolbox` behave on a simulated node.
 
-So first steps and lessons meet the troubles of real life without containers: images that nobody can pull, settings that
-are missing, programs that fail, probes that ask in vain, too little memory. The few words of shell that are understood
-here mean the same on real nodes.
+Tutorials can thus show realistic failures without containers: image pull errors, missing configuration, crashes,
+failing probes and OOM kills. The small subset of shell understood here means the same on real nodes.
 """
 
 import base64
@@ -26,11 +25,11 @@ Said = dict[str, Any]
 
 
 class Missing(Exception):
-    """A container cannot start yet; the text is the kubelet's."""
+    """A ConfigMap, Secret or key that a container needs is missing. The message is the kubelet's."""
 
 
 async def behaviour(client: RestClient, path: str) -> Said:
-    """Fields of `fates.Script` for the pod at `path`. Raises StatusError."""
+    """Fetches the pod at `path` and returns its simulated behaviour as fields of `Script`. Raises StatusError."""
     pod, data = await client.get(path), {}
     for kind in ("configmap", "secret"):
         for one in (await client.get(f"{path.rpartition('/pods/')[0]}/{kind}s")).get("items") or ():
@@ -44,7 +43,10 @@ async def behaviour(client: RestClient, path: str) -> Said:
 
 
 def said(pod: Obj, data: Mapping[tuple[str, str], Mapping[str, str]]) -> Said:
-    """The first container with a trouble decides what the pod does. `data` is by kind and name, as in the API."""
+    """Returns a pod's simulated behaviour, which its first failing container determines.
+
+    `data` maps (kind, name) to the data of ConfigMaps and Secrets, as in the API.
+    """
 
     def content(kind: str, reference: Obj) -> dict[str, str]:
         name = reference.get("name") or reference["secretName"]
@@ -81,46 +83,46 @@ def said(pod: Obj, data: Mapping[tuple[str, str], Mapping[str, str]]) -> Said:
 
 
 def container(one: Obj, environment: Mapping[str, str]) -> Said:
-    """What one container does: `web 8080` if it has no command, as the image says."""
+    """Returns a container's simulated behaviour. Without a command it runs `web 8080`, the image's default."""
     words = [*(one.get("command") or ()), *(one.get("args") or ())] or ["web", "8080"]
     text = words[-1] if words[:2] == ["sh", "-c"] else shlex.join(words)
-    for name, complaint in re.findall(r"\$\{(\w+):\?(.*?)\}", text):
+    for name, message in re.findall(r"\$\{(\w+):\?(.*?)\}", text):
         if not environment.get(name):
-            return {"fate": "CrashLoopBackOff", "exit_code": 2, "logs": f"sh: {name}: {complaint}\n"}
+            return {"fate": "CrashLoopBackOff", "exit_code": 2, "logs": f"sh: {name}: {message}\n"}
     text = re.sub(r"\$\{(\w+):\?.*?\}", r"$\1", text.replace("$(hostname)", "$HOSTNAME").replace("exec ", ""))
     parts = re.split(r"[;&|\n]+", Template(text).safe_substitute(environment))
     steps = [part.split() for part in parts if part.strip()]
     lines = [" ".join(step[1:]) for step in steps if step[0] == "echo"]
     settings = "".join(f"{key}={value}\n" for key, value in environment.items())
-    found: Said = {"commands": {"env": settings}, "logs": "".join(f"{line}\n" for line in lines if ">" not in line)}
+    fields: Said = {"commands": {"env": settings}, "logs": "".join(f"{line}\n" for line in lines if ">" not in line)}
     limit = ((one.get("resources") or {}).get("limits") or {}).get("memory", "1Ti")
     if (used := re.search(r"\bbs=(\d+)M", text)) and Quantity.parse(limit) < Quantity.parse(f"{used[1]}Mi"):
-        return {**found, "fate": "OOMKilled", "exit_code": 137}
+        return {**fields, "fate": "OOMKilled", "exit_code": 137}
     program, *arguments = steps[-1]
     if code := " ".join(arguments) if program == "exit" else ENDING.get(program):
-        return {**found, "fate": "CrashLoopBackOff", "exit_code": int(code)}
+        return {**fields, "fate": "CrashLoopBackOff", "exit_code": int(code)}
     if program != "web":
-        return found
+        return fields
     port, start = int([*arguments, "8080"][0]), sum(float(step[1]) for step in steps if step[0] == "sleep")
     page = next((line.removesuffix(WRITTEN) for line in lines if line.endswith(WRITTEN)), "toolbox")
     served = {"ports": {port: f"{page}\n"}, "ready_after": start, "why": REFUSED}
-    return {**found, **served, **probed(one, port, start)}
+    return {**fields, **served, **probed(one, port, start)}
 
 
 def probed(one: Obj, port: int, start: float) -> Said:
-    """What probes make of a server at `port` that needs `start` seconds before it answers."""
+    """Returns the effect of a container's probes, given a server on `port` that takes `start` seconds to come up."""
     names = {port.get("name"): port["containerPort"] for port in one.get("ports") or ()}
     startup, liveness, readiness = (one.get(f"{kind}Probe") or {} for kind in ("startup", "liveness", "readiness"))
 
     def complaint(probe: Obj) -> str:
-        asked = {"port": port, **(probe.get("httpGet") or probe.get("tcpSocket") or {})}
-        if names.get(asked["port"], asked["port"]) != port:
+        handler = {"port": port, **(probe.get("httpGet") or probe.get("tcpSocket") or {})}
+        if names.get(handler["port"], handler["port"]) != port:
             return REFUSED
-        return "" if asked.get("path", "/") in PATHS else "HTTP probe failed with statuscode: 404"
+        return "" if handler.get("path", "/") in PATHS else "HTTP probe failed with statuscode: 404"
 
     for probe, needed in ((startup, start), (liveness, 0.0 if startup else start)):
         if probe:
-            patience = float(probe.get("initialDelaySeconds", 0) + probe["periodSeconds"] * probe["failureThreshold"])
-            if complaint(probe) or patience <= needed:
-                return {"fate": "CrashLoopBackOff", "after": patience, "exit_code": 137}
+            timeout = float(probe.get("initialDelaySeconds", 0) + probe["periodSeconds"] * probe["failureThreshold"])
+            if complaint(probe) or timeout <= needed:
+                return {"fate": "CrashLoopBackOff", "after": timeout, "exit_code": 137}
     return {"fate": "NotReady", "why": complaint(readiness)} if complaint(readiness) else {}

@@ -1,4 +1,4 @@
-"""The resource metrics API of a test's cluster: pods use the CPU and memory that the test says, from that moment on."""
+"""The resource metrics API of a test cluster: pods report the CPU and memory usage that the test sets, at once."""
 
 import asyncio
 import json
@@ -27,7 +27,7 @@ _API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 
 
 async def played_uses(players: Players, clock: Clock, servers: Mapping[str, str]) -> dict[str, NodeUse]:
-    """Stands in for the kubelets that `ResourceMetricsApi` asks. Containers have equal parts of what their pod uses."""
+    """Returns simulated usage by node, instead of scraping kubelets. A pod's usage is split evenly among containers."""
     now = clock.now()
     pods: dict[str, dict[tuple[str, str], dict[str, Use]]] = defaultdict(dict)
     for pod in players.running():

@@ -39,6 +39,8 @@ class _Selector(selectors.DefaultSelector):
 
 
 class ClusterLoop(asyncio.SelectorEventLoop):
+    """An asyncio event loop with in-memory connections and idle detection, which survives a fork."""
+
     def __init__(self) -> None:
         super().__init__(_Selector(self._at_rest))
         self._resting: list[asyncio.Future[None]] = []
@@ -51,11 +53,11 @@ class ClusterLoop(asyncio.SelectorEventLoop):
         self.set_default_executor(self._threads)
 
     def offer(self, host: str, factory: Factory) -> None:
-        """Connections to `host`, on any port, stay in this process and are served by the protocols of `factory`."""
+        """Registers an in-memory server: protocols from `factory` serve connections to `host`, on any port."""
         self._offered[host] = factory
 
     def lead(self, prefix: str, find: Callable[[str, int], Awaitable[int]]) -> None:
-        """Connections to hosts whose names begin with `prefix` go to a port on loopback instead.
+        """Redirects connections to hosts that start with `prefix` to a loopback port.
 
         `find` gets host and port, and returns the port on loopback or raises OSError.
         """
@@ -112,12 +114,12 @@ class ClusterLoop(asyncio.SelectorEventLoop):
         return now - self._stood_still
 
     def leave(self) -> None:
-        """Call it after the loop has stopped, before forks: ends all threads and stops the loop's time."""
+        """Prepares the stopped loop for forking: shuts down its threads and freezes its time."""
         self._threads.shutdown()
         self._left_at = super().time()
 
     def renew(self) -> None:
-        """Call it in the new process, before the loop runs again."""
+        """Recreates the selector and thread pool in a forked child. Call it before the loop runs again."""
         assert self._left_at is not None, "leave() comes before the fork"
         self._stood_still += super().time() - self._left_at
         self._left_at = None
@@ -133,7 +135,7 @@ class ClusterLoop(asyncio.SelectorEventLoop):
 
 
 def cluster_loop() -> ClusterLoop:
-    """The running one."""
+    """Returns the running event loop, which must be a `ClusterLoop`."""
     loop = asyncio.get_running_loop()
     assert isinstance(loop, ClusterLoop)
     return loop
@@ -154,7 +156,7 @@ class _NoSocket:
 
 
 class End(asyncio.Transport):
-    """One end of a connection. Data written in one turn of the loop arrive together in a later turn."""
+    """One end of an in-memory connection. Writes of one event-loop iteration arrive together in a later iteration."""
 
     peer: "End"
 

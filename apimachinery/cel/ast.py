@@ -21,7 +21,7 @@ DEEPEST = 250
 
 @dataclass(slots=True, eq=False)
 class CelNode:
-    """An expression."""
+    """The base class of CEL syntax tree nodes."""
 
     offset: int
     type: Type = dataclasses.field(default=DYN, init=False)
@@ -44,7 +44,10 @@ class Ident(CelNode):
 
 @dataclass(slots=True, eq=False)
 class Select(CelNode):
-    """`operand.field`, `operand.?field`, or `has(operand.field)` as `test`. `key` is the field's name in the data."""
+    """A field selection: `operand.field`, `operand.?field`, or `has(operand.field)` if `test` is set.
+
+    `key` is the field's name in the data.
+    """
 
     operand: CelNode
     field: str
@@ -68,7 +71,7 @@ class Call(CelNode):
 
 @dataclass(slots=True, eq=False)
 class ListNode(CelNode):
-    """`[a, ?b]`; `optional` holds the indexes of elements with a question mark."""
+    """A list literal, `[a, ?b]`. `optional` holds the indexes of elements with a question mark."""
 
     elements: list[CelNode]
     optional: frozenset[int] = frozenset()
@@ -86,14 +89,14 @@ class MapEntry:
 
 @dataclass(slots=True, eq=False)
 class MapNode(CelNode):
-    """`{key: value}`."""
+    """A map literal: `{key: value}`."""
 
     entries: list[MapEntry]
 
 
 @dataclass(slots=True, eq=False)
 class StructNode(CelNode):
-    """`Name{field: value}`."""
+    """An object literal: `Name{field: value}`."""
 
     name: str
     entries: list[MapEntry]
@@ -128,7 +131,7 @@ def depth(root: CelNode) -> int:
 
 
 def nodes(root: CelNode) -> Iterator[CelNode]:
-    """Each node of the tree once, also where macros share a subtree."""
+    """Yields each node of the tree once, even where macros share a subtree."""
     seen: set[CelNode] = set()
     rest = [root]
     while rest:
@@ -153,7 +156,7 @@ def children(node: CelNode) -> list[CelNode]:
 
 
 def qualified(node: CelNode) -> str:
-    """`a.b` for a node that consists only of names, otherwise ""."""
+    """Returns the dotted name (`a.b`) of a chain of plain selections, otherwise ""."""
     parts: list[str] = []
     while isinstance(node, Select) and not node.test and not node.optional:
         parts.append(node.field)

@@ -16,7 +16,7 @@ from apimachinery.cel.values import PLAIN
 def check(
     text: str, tree: ast.CelNode, variables: Mapping[str, Type], functions: Functions, provider: ObjectTypes
 ) -> Type:
-    """The type of the whole expression. Raises CelCompileError with all errors."""
+    """Type-checks an expression and returns its result type. Raises CelCompileError with all errors."""
     checker = Checker(text, variables, functions, provider)
     checker.check(tree)
     if checker.issues:
@@ -29,7 +29,7 @@ def check(
 
 
 class Checker:
-    """One pass over one tree."""
+    """The type checker for one CEL syntax tree; collects errors in `issues`."""
 
     def __init__(self, text: str, variables: Mapping[str, Type], functions: Functions, provider: ObjectTypes) -> None:
         self.issues: list[Issue] = []

@@ -31,14 +31,17 @@ class Budget:
         self.remaining = remaining
 
     def charge(self, cost: int) -> None:
-        """Raises OutOfBudget; the caller should then evaluate nothing more with this budget."""
+        """Deducts a cost. Raises OutOfBudget if the budget is exhausted; evaluate nothing more with it then."""
         self.remaining -= cost
         if self.remaining < 0:
             raise OutOfBudget
 
 
 class Environment:
-    """The variables, object types and functions that expressions may use; can be shared. Most do without `cel.bind`."""
+    """The variables, object types and functions available to CEL expressions.
+
+    Can be shared. `binds` enables the `cel.bind` macro, which most environments lack.
+    """
 
     def __init__(
         self,
@@ -53,7 +56,7 @@ class Environment:
         self._functions = _functions(libraries)
 
     def compile(self, text: str) -> "Program":
-        """Raises CelCompileError if the text is not in the language, or names and types do not fit."""
+        """Compiles an expression. Raises CelCompileError for syntax, name and type errors."""
         tree = self.checked(text)
         try:
             return Program(text, tree)
@@ -61,7 +64,7 @@ class Environment:
             raise wrong(text, -1, _TOO_DEEP) from None
 
     def checked(self, text: str) -> CelNode:
-        """The tree with its types."""
+        """Parses and type-checks an expression, and returns its typed syntax tree."""
         tree = parse(text, self._binds)
         try:
             check(text, tree, self.variables, self._functions, self.provider)
@@ -87,11 +90,14 @@ class Program:
         return self.tree.type
 
     def run(self, bindings: Mapping[str, Any], budget: Budget | None = None) -> Any:
-        """The result. Raises CelError, or CostExceeded and OutOfBudget. Failures are charged to the budget, too."""
+        """Evaluates the expression and returns its result.
+
+        Raises CelError, including `CostExceeded` and `OutOfBudget`. Failures are charged to the budget, too.
+        """
         return self.evaluate(bindings, budget)[0]
 
     def evaluate(self, bindings: Mapping[str, Any], budget: Budget | None = None) -> tuple[Any, int]:
-        """The result and its cost."""
+        """Evaluates the expression like `run`, and returns the result and its runtime cost."""
         frame: Frame = [PER_CALL_LIMIT - self._static, bindings, *[None] * (self._slots - 2)]
         try:
             value = self._run(frame)

@@ -15,7 +15,7 @@ class Issue:
     message: str
 
     def render(self, text: str) -> str:
-        """In cel-go's format: position, message, the line and an arrow."""
+        """Formats the error like cel-go: position, message, source line and a caret."""
         if not text:
             return f"ERROR: <input>:1:0: {self.message}"
         shown = f"ERROR: <input>:{self.line}:{self.column + 1}: {self.message}"

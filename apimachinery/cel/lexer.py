@@ -41,7 +41,7 @@ _PLAIN = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v":
 
 
 class Token(NamedTuple):
-    """`kind` is float, int, uint, string, bytes, name, quoted, mark or end."""
+    """A lexical token. `kind` is float, int, uint, string, bytes, name, quoted, mark (punctuation) or end."""
 
     kind: str
     text: str
@@ -49,7 +49,7 @@ class Token(NamedTuple):
 
 
 def issue(text: str, offset: int, message: str) -> Issue:
-    """An error at an offset; a negative offset means no position."""
+    """Returns an Issue with the line and column of `offset`; a negative offset means no position."""
     if offset < 0:
         return Issue(-1, -1, message)
     before = text.count("\n", 0, offset)
@@ -61,7 +61,7 @@ def wrong(text: str, offset: int, message: str) -> CelCompileError:
 
 
 def tokens(text: str) -> list[Token]:
-    """All tokens and the end. Raises CelCompileError."""
+    """Tokenizes an expression; the last token marks the end of input. Raises CelCompileError."""
     if len(text) > LIMIT:
         raise wrong(text, -1, f"expression code point size exceeds limit: size: {len(text)}, limit {LIMIT}")
     found, offset = [], 0

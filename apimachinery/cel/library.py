@@ -46,7 +46,7 @@ class Library:
 
     @property
     def overloads(self) -> tuple[Overload, ...]:
-        """Read at the first use: most processes need none of them, and it takes milliseconds."""
+        """Returns the overloads. Parsed on first use: most processes need none, and it takes milliseconds."""
         if len(self._overloads) < len(self._declared):
             self._overloads = tuple(read() for read in self._declared)
         return self._overloads
@@ -132,7 +132,7 @@ def accepts(wanted: Type, given: type) -> bool:
 
 
 def dispatcher(name: str, overloads: Iterable[Overload]) -> Callable[..., tuple[Callable[..., Any], int | Cost]]:
-    """Finds the code for the classes of the arguments, and caches it."""
+    """Returns a function that selects an overload by the runtime types of the arguments, with caching."""
     listed = tuple(overloads)
     known: dict[tuple[type, ...], Overload] = {}
 

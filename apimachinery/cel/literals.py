@@ -13,7 +13,7 @@ _EXEMPT = "format"
 
 
 def complaints(text: str, tree: CelNode) -> list[Issue]:
-    """Errors of a tree with known types."""
+    """Returns issues for invalid literal arguments and mixed-type list or map literals in a checked tree."""
     found: dict[tuple[int, str], Issue] = {}
 
     def complain(node: CelNode, message: str) -> None:

@@ -1,7 +1,7 @@
-"""Executes the loops into which macros are expanded, with fast paths for common shapes.
+"""Executes CEL comprehensions (the loops that macros expand to), with fast paths for common shapes.
 
-A list that grows by one element per turn is appended to instead of copied, and quantifiers need no separate condition.
-The costs are the same as without the fast path.
+A list that grows by one element per iteration is appended to instead of copied, and quantifiers need no separate
+condition. The costs are the same as without the fast path.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class Duration(Opaque):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Timestamp(Opaque):
-    """A point in time between the years 1 and 9999, since 1970."""
+    """A CEL timestamp in nanoseconds since the Unix epoch, within the years 1 to 9999."""
 
     cel_type: ClassVar[Type] = types.TIMESTAMP
     nanoseconds: int
@@ -77,7 +77,7 @@ def timestamp(nanoseconds: int, east: int = 0) -> Timestamp:
 
 
 def parse_duration(text: str) -> Duration | None:
-    """Go's notation: "1h2m3.5s"; None for anything else."""
+    """Parses a Go duration such as "1h2m3.5s"; returns None if it is invalid."""
     try:
         return Duration(durations.nanoseconds(text))
     except ValueError:
@@ -85,7 +85,7 @@ def parse_duration(text: str) -> Duration | None:
 
 
 def parse_timestamp(text: str) -> Timestamp | None:
-    """RFC 3339; None for anything else."""
+    """Parses an RFC 3339 timestamp; returns None if it is invalid."""
     try:
         total = timestamps.nanoseconds(text)
         local = total if text[-1] in "Zz" else timestamps.nanoseconds(f"{text[:-6]}Z")

@@ -27,7 +27,7 @@ _TOO_DEEP = f"expression recursion limit exceeded: {ast.DEEPEST}"
 
 
 def parse(text: str, binds: bool = False) -> ast.CelNode:
-    """The tree of an expression. Raises CelCompileError, also if it is nested more deeply than upstream allows."""
+    """Parses an expression into a syntax tree. Raises CelCompileError, also beyond upstream's nesting limit."""
     try:
         tree = _Parser(text, binds).parse()
     except RecursionError:

@@ -22,7 +22,7 @@ _BYTE = re.compile(r"(?<!\\)(?:\\\\)*\\C")
 
 
 def compiled(pattern: str) -> Any:
-    """The compiled pattern. Raises CelError."""
+    """Compiles a regular expression with RE2, with caching. Raises CelError."""
     if len(pattern) > _LONGEST:
         raise CelError("error parsing regexp: expression too large")
     usual = _usual(pattern)
@@ -65,7 +65,7 @@ def _compile(pattern: str, most_bytes: int) -> Any:
 
 
 def complaint(pattern: str) -> str:
-    """Why a pattern is invalid, "" if it is valid."""
+    """Returns the compile error of a regular expression, or "" if it is valid."""
     try:
         compiled(pattern)
     except CelError as error:

@@ -96,7 +96,7 @@ class FieldType:
 
 
 def fields(**named: Type) -> dict[str, FieldType]:
-    """Fields that expressions spell as the data do."""
+    """Declares object fields whose CEL names equal their JSON names."""
     return {name: FieldType(what, name) for name, what in named.items()}
 
 

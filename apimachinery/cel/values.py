@@ -100,7 +100,10 @@ class KeyedList(list[Any]):
         return tuple(item.get(key) for key in self.keys) if self.keys and isinstance(item, Mapping) else item
 
     def joined(self, other: list[Any]) -> list[Any]:
-        """A set gets the other's new elements. A map also takes the other's element where both have the same key."""
+        """Concatenates two lists with set or map semantics.
+
+        New elements of `other` are appended. In a map list, they also replace elements with the same key.
+        """
         found = list(self)
         for item in other:
             place = next((at for at, one in enumerate(found) if equal(self.key(one), self.key(item))), None)
@@ -111,7 +114,7 @@ class KeyedList(list[Any]):
         return KeyedList(found, self.keys)
 
     def same(self, other: list[Any]) -> bool:
-        """For lists of one length in different orders: it compares each element with each."""
+        """Compares two lists of equal length, ignoring order; takes quadratic time."""
         ways = (self, other), (other, self)  # a repeated element hides that another one is missing
         return all(any(equal(one, two) for two in there) for here, there in ways for one in here)
 
@@ -209,7 +212,7 @@ def size_of(value: Any) -> int:
 
 
 def member(holder: Any, key: Any) -> Any:
-    """`holder.key` and `holder[key]`."""
+    """Evaluates `holder.key` or `holder[key]`. Raises CelError if the key or index is absent."""
     if isinstance(holder, Optional):
         return optional_member(holder, key)
     found = look(holder, key)
@@ -221,7 +224,7 @@ def member(holder: Any, key: Any) -> Any:
 
 
 def optional_member(holder: Any, key: Any) -> Any:
-    """`holder.?key` and `holder[?key]`."""
+    """Evaluates `holder.?key` or `holder[?key]` to an optional value."""
     if isinstance(holder, Optional):
         if not holder.present:
             return NONE
@@ -231,7 +234,7 @@ def optional_member(holder: Any, key: Any) -> Any:
 
 
 def present(holder: Any, key: str) -> bool:
-    """`has(holder.key)`."""
+    """Evaluates `has(holder.key)`."""
     if isinstance(holder, Optional):
         if not holder.present:
             return False
@@ -240,7 +243,7 @@ def present(holder: Any, key: str) -> bool:
 
 
 def look(holder: Any, key: Any) -> Any:
-    """The value, or MISSING. Only lists check the type of the key."""
+    """Returns a list element or map value, or MISSING. Only lists check the type of the key."""
     if isinstance(holder, list):
         index = _index(key)
         return holder[index] if 0 <= index < len(holder) else MISSING
@@ -261,7 +264,7 @@ def _index(key: Any) -> int:
 
 
 def contains(what: Any, holder: Any) -> bool:
-    """`what in holder`."""
+    """Evaluates CEL's `in` operator on a list or map."""
     if isinstance(holder, list):
         return any(equal(what, each) for each in holder)
     if isinstance(holder, Mapping):

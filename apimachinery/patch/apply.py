@@ -34,7 +34,7 @@ def _parse(data: bytes) -> tuple[Any, list[str]]:
 
 
 def decode(info: ResourceInfo, data: bytes) -> tuple[dict[str, Any], list[str]]:
-    """The configuration in a body, YAML or JSON, and its duplicate fields. Raises StatusError 400."""
+    """Parses a YAML or JSON apply configuration; returns it and its duplicate fields. Raises StatusError 400."""
     try:
         config, duplicates = _parse(data)
     except SyntaxProblem as error:
@@ -84,22 +84,22 @@ def apply(
         raise bad_request("metadata.managedFields must be nil")
     if not isinstance(metadata := config.get("metadata"), dict | None):
         raise _failed(info, config, type_check.complaints({"metadata": metadata}, root))
-    wanted = _typed(info, config, root)
+    desired = _typed(info, config, root)
     # A client that sets a field to an empty value owns it, although the object does not contain the field.
     stated = granular.to_fields(config, root)
-    said = {name: item for name, item in _metadata(config).items() if name not in managed.IDENTITY}
-    wanted = granular.as_stated(wanted, {**config, "metadata": said}, root)
-    me, ignored = managed.manager_of(manager, managed.APPLY, info, subresource), managed.ignored(info, subresource)
-    last = managers.get(me)
-    mine = Owned(fieldset.without_prefixes(stated, ignored), info.api_version, last.time if last else "")
-    managers, fields = {**managers, me: mine}, managed.strip(mine.fields)
+    sent_metadata = {name: item for name, item in _metadata(config).items() if name not in managed.IDENTITY}
+    desired = granular.as_stated(desired, {**config, "metadata": sent_metadata}, root)
+    applier, ignored = managed.manager_of(manager, managed.APPLY, info, subresource), managed.ignored(info, subresource)
+    last = managers.get(applier)
+    applier_entry = Owned(fieldset.without_prefixes(stated, ignored), info.api_version, last.time if last else "")
+    managers, fields = {**managers, applier: applier_entry}, managed.strip(applier_entry.fields)
     try:
-        merged: dict[str, Any] = granular.merge(current, wanted, root)
-        if last is not None and (last.api_version, last.fields) != (mine.api_version, fields):
+        merged: dict[str, Any] = granular.merge(current, desired, root)
+        if last is not None and (last.api_version, last.fields) != (applier_entry.api_version, fields):
             merged = _pruned(info, merged, last, managers)
         before = managed.empty_object(root) if live is None else current
         found = managed.compared(info, managers, before, merged, ignored)
-        managers, conflicts = managed.take(managers, found, without=me)
+        managers, conflicts = managed.take(managers, found, without=applier)
         if conflicts and not force and manager == last_applied.KUBECTL:
             # Not those between kubectl's server-side apply and its own earlier client-side apply.
             earlier = last_applied.owned(current, info.api_version, root)
@@ -113,9 +113,9 @@ def apply(
     empties = any(value in _EMPTY for name, value in _metadata(config).items() if name in managed.IDENTITY)
     is_changed = live is None or empties or not same(merged, current)
     if fields:
-        managers[me] = Owned(fields, mine.api_version, now if is_changed else mine.time)
+        managers[applier] = Owned(fields, applier_entry.api_version, now if is_changed else applier_entry.time)
     else:
-        del managers[me]
+        del managers[applier]
     result = granular.as_kept(merged)
     result = result | {"metadata": dict(result.get("metadata") or {})}
     managed.store(result, managers, _metadata(live or {}).get("managedFields"))
@@ -189,8 +189,9 @@ def _managers(
 
 
 def _pruned(info: ResourceInfo, merged: dict[str, Any], last: Owned, managers: Managers) -> dict[str, Any]:
-    """Without the fields that this manager applied before, does not apply now, and that nobody else owns. All versions
-    in which somebody has written the object are asked, first that of `last`.
+    """Removes fields that this manager applied before, no longer applies, and that no other manager owns.
+
+    Considers every API version in which the object was written, starting with the version of `last`.
     """
     owned: dict[str, Fields] = {last.api_version: {}}
     for one in managers.values():

@@ -31,7 +31,7 @@ def value(item: Any) -> str:
 
 
 def in_order(node: Node) -> Node:
-    """The same set sorted as upstream writes it, so that equal sets are equal texts."""
+    """Returns the field set in upstream's order, so that equal sets serialize identically."""
     text = content(node, orjson.OPT_SORT_KEYS)
     return orjson.loads(text) if text else node  # too deep to be stored anyway
 
@@ -41,7 +41,7 @@ def is_member(node: Node) -> bool:
 
 
 def node_of(member: bool, children: Node) -> Node | None:
-    """A node, or None if it would be empty."""
+    """Builds a field set node; returns None if it is not a member and has no children."""
     if not children:
         return {} if member else None
     if member:
@@ -73,7 +73,7 @@ def graft(root: Node, path: Path, subtree: Node) -> None:
 
 
 def union(left: Node, right: Node) -> Node:
-    """The root itself is not a member, so this is the union of both roots' children."""
+    """Returns the union of two field sets. The root itself is never a member."""
     result = dict(left)
     for step, node in right.items():
         if step == SELF:
@@ -88,7 +88,7 @@ def union(left: Node, right: Node) -> Node:
 
 
 def union_all(sets: Iterable[Node]) -> Node:
-    """Joins pairs first, which copies each member fewer times than joining one set after the other."""
+    """Returns the union of many field sets. Merges pairwise, which copies less than merging sequentially."""
     waiting = list(sets)
     while len(waiting) > 1:
         pairs = zip(waiting[::2], waiting[1::2], strict=False)
@@ -148,7 +148,10 @@ def paths(root: Node, above: Path = ()) -> Iterator[Path]:
 
 
 def parse(root: Any) -> Node:
-    """A client's set in our spelling: Go escapes `&`, `<` and `>`. Raises ValueError or TypeError if it is no set."""
+    """Validates a client's `fieldsV1` and undoes Go's escaping of `&`, `<` and `>`.
+
+    Raises ValueError or TypeError if it is malformed.
+    """
     if not isinstance(root, dict) or not all(map(_ELEMENT.fullmatch, root)):
         raise ValueError("no set of fields")
     return {_unescaped(step): parse(node) for step, node in root.items()}
@@ -159,7 +162,7 @@ def _unescaped(step: str) -> str:
 
 
 def text(path: Path) -> str:
-    """In the format of conflict messages: `.spec.containers[name="a"].image`."""
+    """Formats a field path for conflict messages: `.spec.containers[name="a"].image`."""
     return "".join(map(_element_text, path))
 
 

@@ -1,7 +1,7 @@
-"""Which parts of an object have owners of their own and are merged separately, and which only as a whole.
+"""Schema-aware diff and merge for server-side apply. Upstream: sigs.k8s.io/structured-merge-diff.
 
-The schema decides: with `x-kubernetes-list-type: map` or `set`, the items of a list are separate; other lists are
-atomic. The fields of maps and structs are separate unless they are marked as atomic.
+With `x-kubernetes-list-type: map` or `set`, list items are owned and merged separately; other lists are atomic. Maps
+and structs are granular unless they are marked as atomic.
 """
 
 from collections import deque
@@ -23,11 +23,11 @@ from apimachinery.schema.nodes import SchemaNode as TypeNode
 
 
 class DeducedNode(TypeNode):
-    """The type of a value without a schema: maps are separate, lists are atomic."""
+    """The type of a value without a schema: maps are granular, lists are atomic."""
 
 
 class Nothing:
-    """A value that the client sent as null, zero or empty: it removes the present one, which leaving out would keep."""
+    """Marks a field that the client applied as null, zero or empty. Unlike omission, this removes the live value."""
 
 
 class Respelled(Struct, frozen=True, eq=False):
@@ -48,7 +48,7 @@ _SCALARS = frozenset((str, int, bool, float))
 
 
 class KeyMissing(ValueError):
-    """An item of a list lacks the keys that identify it, or the managed fields in a template are no map."""
+    """A list item lacks its key fields, or `fieldsV1` in a template's managedFields is not a map."""
 
 
 class Comparison(Struct):
@@ -84,7 +84,7 @@ def is_list(value: Any, typed: Field) -> bool:
 
 
 def is_in_whole_item(typed: Field, steps: Iterable[str | int]) -> bool:
-    """Whether the place that `steps` lead to lies in an item of a list that has one owner."""
+    """Returns whether the path `steps` leads into an item of an atomically owned list."""
     whole = False
     for step in steps:
         if isinstance(step, int):
@@ -134,7 +134,7 @@ def element(item: Any, typed: Field) -> str:
 
 
 def no_element(item: Any, typed: Field) -> str:
-    """Why the item cannot be identified within its list, "" if it can."""
+    """Returns an error message if an item of an associative list has no usable key, otherwise ""."""
     names = _key_names(typed)
     if not names:
         if isinstance(item, dict):
@@ -313,25 +313,27 @@ def merge(old: Any, new: Any, typed: Field) -> Any:
 
 
 def as_stated(value: Any, stated: Any, typed: Field) -> Any:
-    """The decoded `value` compared with `stated`, which the client sent: NOTHING where decoding dropped a value,
-    Respelled where it changed the spelling. Without such differences, returns `value` itself.
+    """Marks where the decoded `value` differs from `stated`, the value that the client sent.
+
+    Inserts NOTHING where decoding dropped a value, and `Respelled` where it canonicalized a value. Without such
+    differences, returns `value` itself.
     """
     if value == stated:
         return value
     if is_map(stated, typed):
-        kept, made = value or {}, {}
+        kept, marked = value or {}, {}
         for name, item in stated.items():
             here = kept.get(name)
             left_out = not item and name not in kept
             found = NOTHING if left_out else as_stated(here, item, child_of(typed, name))
             if found is not here:
-                made[name] = found
-        return {**kept, **made} if made else value
+                marked[name] = found
+        return {**kept, **marked} if marked else value
     if is_list(stated, typed):
         part, keys = item_of(typed), _key_names(typed)
         items = [
-            as_stated(one, {k: v for k, v in said.items() if k not in keys} if is_map(said, part) else said, part)
-            for one, said in zip(value, stated, strict=True)
+            as_stated(one, {k: v for k, v in sent.items() if k not in keys} if is_map(sent, part) else sent, part)
+            for one, sent in zip(value, stated, strict=True)
         ]
         return items if any(new is not one for new, one in zip(items, value, strict=True)) else value
     return Respelled(value)
@@ -396,7 +398,7 @@ def with_named_fields(fields: Fields, typed: Field) -> Fields:
 
 
 def regrouped(fields: Fields, typed: Field) -> Fields:
-    """The same set after a change of the type: whoever owned a part of what is atomic now owns the whole."""
+    """Adapts a field set to a changed schema: owning part of a now atomic value means owning all of it."""
     result = fields
     if isinstance(typed.node, DeducedNode):  # every part of it has owners of its own
         return result

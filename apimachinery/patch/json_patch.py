@@ -18,10 +18,10 @@ _INDEX = re.compile(r"[+-]?[0-9]{1,9}")
 
 
 class PatchError(ValueError):
-    """An operation that is impossible on this document; the server answers 422."""
+    """A patch operation cannot be applied to the document; the server responds with 422."""
 
     def status(self) -> StatusError:
-        """A general message: clients do not learn which operation failed, our log does."""
+        """Returns a generic 422 error. The failed operation appears only in the server's log."""
         return from_body(422, None)
 
 
@@ -50,8 +50,8 @@ def decode(data: bytes) -> tuple[list[dict[str, Any]], list[str]]:
 
 
 def apply(doc: Any, operations: list[dict[str, Any]]) -> Any:
-    """The document after all operations. Raises PatchError at the first one that fails."""
-    # With something around the document, "" is the way to it, and "/a" to one of its members.
+    """Returns a patched copy of the document. Raises PatchError at the first operation that fails."""
+    # Wrapping the document makes the root pointer "" an ordinary member.
     around, copied = {"": _copy(doc)}, 0
     for operation in operations:
         name, path, value = operation.get("op"), operation.get("path"), operation.get("value")

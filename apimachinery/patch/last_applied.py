@@ -43,7 +43,7 @@ def owned(live: dict[str, Any], api_version: str, root: Field) -> Fields:
 
 
 def synced(result: dict[str, Any], config: dict[str, Any]) -> dict[str, Any]:
-    """The applied object; if it has the annotation, updates it to this configuration, or drops it if too long."""
+    """Returns the object with its last-applied annotation, if any, set to `config`, or dropped if too long."""
     if not _text(result):
         return result
     metadata = dict(config.get("metadata") or {})

@@ -40,7 +40,7 @@ _TEXTS = {str}
 
 
 class Manager(NamedTuple):
-    """Identifies an entry. Appliers have only one entry for all versions, so their version is empty."""
+    """The identity of a managedFields entry. Appliers have one entry for all versions, so their version is empty."""
 
     name: str
     operation: str
@@ -82,7 +82,7 @@ def default_manager(user_agent: str) -> str:
 
 
 def root(info: ResourceInfo, api_version: str = "") -> Field:
-    """The type of the whole object. Without a definition, only metadata is typed and the rest is deduced."""
+    """Returns the schema of the whole object. If the kind has none, only metadata is typed and the rest is deduced."""
     if info.custom is not None:
         return info.custom.versions.get(api_version.rpartition("/")[2], info.custom).typed
     node: SchemaNode | None = type_of(*split_api_version(api_version or info.api_version), info.kind)
@@ -110,9 +110,10 @@ def is_sound(entries: Any) -> bool:
 
 
 def read(entries: Any, trusted: bool = False) -> Managers:
-    """The managers of an object. Of equal ones the last counts; if any entry is malformed, the whole list is ignored.
+    """Parses managedFields into field sets by manager.
 
-    Entries from the store are `trusted`: they were checked when they were written.
+    The last of duplicate entries wins; a malformed entry voids the whole list. Entries from the datastore are
+    `trusted`: they were validated when written.
     """
     managers: Managers = {}
     for entry in entries or ():
@@ -132,7 +133,7 @@ def read(entries: Any, trusted: bool = False) -> Managers:
 
 
 def write(managers: Managers, held: Any = ()) -> list[dict[str, Any]]:
-    """The entries in canonical order. Entries unchanged since the stored list `held` are reused."""
+    """Serializes managers to managedFields entries in canonical order, reusing unchanged sets of the stored `held`."""
     settled = {id(entry.get("fieldsV1")) for entry in held or ()}
     entries = []
     for manager, owned in managers.items():
@@ -177,10 +178,7 @@ def bare(obj: dict[str, Any]) -> dict[str, Any]:
 
 
 def empty_object(typed: Field) -> dict[str, Any]:
-    """A new object is compared with this one, which has only the structs and lists that every object of the kind has.
-
-    The result is shared: do not change it.
-    """
+    """Returns the kind's zero-value object, against which a new object is diffed. It is shared: do not mutate it."""
     if not isinstance(typed.node, ObjectNode) or typed.node.custom:
         return _NOTHING
     return _empty(typed.node)
@@ -192,7 +190,7 @@ def _empty(node: ObjectNode) -> dict[str, Any]:
 
 
 def in_reach(info: ResourceInfo, managers: Managers) -> Managers:
-    """Without managers whose version is not served any more, or is of another group, as the two kinds of events are."""
+    """Drops managers whose API version is no longer served or is in another group (Events exist in two groups)."""
 
     def is_served(version: str) -> bool:
         group, name = split_api_version(version)
@@ -202,14 +200,14 @@ def in_reach(info: ResourceInfo, managers: Managers) -> Managers:
     left = {one: owned for one, owned in managers.items() if owned.api_version == here or is_served(owned.api_version)}
     if info.custom is None:
         return left
-    return {  # the definition may have changed since they wrote
+    return {  # the CRD may have changed since they wrote
         one: replace(owned, fields=granular.regrouped(owned.fields, root(info, owned.api_version)))
         for one, owned in left.items()
     }
 
 
 def compared(info: ResourceInfo, managers: Managers, before: Any, after: Any, ignored: Fields) -> granular.Comparison:
-    """The differences in all versions in which managers have written the object."""
+    """Diffs two objects in every API version that a field manager has used."""
     equal = eq if info.custom is None else same  # other kinds have no field for both 1 and true
     found = granular.compare(before, after, root(info), equal).without(ignored)
     # Without any conversion, the versions of a custom kind may still differ in what is atomic.
@@ -246,9 +244,9 @@ def take(managers: Managers, found: granular.Comparison, without: Manager | None
 
 
 def keep_times(new: dict[str, Any], old: dict[str, Any]) -> None:
-    """Restores the old times if the request has changed nothing in the end, so that nothing needs to be written.
+    """Restores the managedFields timestamps after a no-op update, so that nothing needs to be written.
 
-    Call it after defaults are filled in and fields that must not change are restored.
+    Call it after defaulting and after fields that must not change are restored.
     """
     held, entries = old["metadata"].get("managedFields"), new["metadata"].get("managedFields")
     if held == entries or not same(bare(new), bare(old)):
@@ -267,7 +265,7 @@ def strip(fields: Fields) -> Fields:
 
 
 def record(managers: Managers, found: granular.Comparison, manager: Manager, api_version: str, now: str) -> Managers:
-    """The managers after `manager` has made the given changes by a request other than apply."""
+    """Returns the managers after recording the changes of an Update (non-apply) operation by `manager`."""
     mine = strip(fieldset.union(found.modified, found.added))
     # As with a Lease: the only manager gives new values to its own fields.
     is_renewal = mine and mine == found.modified and not (found.added or found.removed or found.elsewhere)
@@ -361,6 +359,6 @@ def update(
     try:
         found = compared(info, managers, before, bare(new), ignored(info, subresource))
         managers = record(managers, found, identity, info.api_version, now)
-    except (granular.KeyMissing, StatusError):  # of a webhook for conversions
+    except (granular.KeyMissing, StatusError):  # from a conversion webhook
         managers = {}
     store(new, managers, held)

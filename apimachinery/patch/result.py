@@ -16,21 +16,21 @@ _GIVEN = {str: "string", bool: "bool", int: "int64", float: "float64", list: "sl
 def retyped(
     info: Kinded, patched: Any, shown: Callable[[], object], before: Any = None, strategic: bool = False
 ) -> Decoded:
-    """The patched object with checked types, without unknown fields. Raises StatusError 422 that quotes `shown()`.
+    """Decodes a patched object against its schema and drops unknown fields.
 
-    Parts that are shared with the object `before` the patch are not checked again. Upstream converts what a `strategic`
-    patch makes without JSON, and complains in other words.
+    Raises StatusError 422 that quotes `shown()`. Parts shared with the object `before` the patch are not checked again.
+    Upstream converts the result of a `strategic` patch without JSON, so its messages differ.
     """
     try:
         return typed(info, patched, known=before or {})
     except DecodeError as error:
-        wrong, said = error.__cause__, str(error)
-        if strategic and isinstance(wrong, Mismatch) and wrong.go_type[:2] in _NEEDED:
-            said = f"cannot restore {_NEEDED[wrong.go_type[:2]]} from {_GIVEN[type(wrong.value)]}: {said}"
-        raise refused(shown(), said) from None
+        cause, message = error.__cause__, str(error)
+        if strategic and isinstance(cause, Mismatch) and cause.go_type[:2] in _NEEDED:
+            message = f"cannot restore {_NEEDED[cause.go_type[:2]]} from {_GIVEN[type(cause.value)]}: {message}"
+        raise refused(shown(), message) from None
 
 
 def refused(shown: object, cause: object) -> errors.StatusError:
-    """The answer if the result of a patch is not a valid object of the kind."""
+    """Returns the 422 error for a patch whose result is not a valid object of the kind."""
     text = shown if isinstance(shown, str) else fields.to_json(shown)
     return errors.invalid("", "", "", [fields.invalid(Path("patch"), text, str(cause))])

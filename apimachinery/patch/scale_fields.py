@@ -37,20 +37,23 @@ def seen(info: ResourceInfo, obj: dict[str, Any]) -> list[dict[str, Any]]:
 
 
 def taken_over(info: ResourceInfo, obj: dict[str, Any], entries: list[dict[str, Any]]) -> None:
-    """Replaces the owners of the field in `obj` by those that `entries` of the Scale name.
+    """Copies ownership of the replicas field from a Scale's managedFields `entries` back to `obj`.
 
-    An entry of the Scale that nobody has touched since `seen` still names the Scale's version, unless it was applied:
-    it then counts as a new one, without a time, as upstream has it.
+    An entry that is unchanged since `seen` still names the Scale's version, unless it was applied. As in upstream, it
+    then counts as a new entry without a time.
     """
     managers = Managers()
-    known, told = managed.read(obj["metadata"].get("managedFields"), trusted=True), managed.read(entries, trusted=True)
-    for manager, owned in known.items():
+    parent_managers, scale_managers = (
+        managed.read(obj["metadata"].get("managedFields"), trusted=True),
+        managed.read(entries, trusted=True),
+    )
+    for manager, owned in parent_managers.items():
         mine = fieldset.intersection(owned.fields, _replicas(info, owned.api_version))
-        if not mine or told.pop(manager, None) is not None:
+        if not mine or scale_managers.pop(manager, None) is not None:
             managers[manager] = owned
         elif left := fieldset.difference(owned.fields, mine):
             managers[manager] = replace(owned, fields=left)
-    for manager, owned in told.items():
+    for manager, owned in scale_managers.items():
         if fieldset.intersection(owned.fields, _REPLICAS):
             managers[manager] = Owned(_replicas(info, info.api_version), info.api_version, "")
     managed.store(obj, managers)

@@ -38,7 +38,7 @@ def decode(data: bytes) -> tuple[dict[str, Any], list[str]]:
 
 
 def whole_numbers(value: Any) -> Any:
-    """A copy in which 2.0 is 2, as only strategic patches and applied configurations may write it."""
+    """Returns a copy with integral floats converted to ints; only strategic patches and apply accept 2.0 for 2."""
     if isinstance(value, dict):
         return {name: item if type(item) is str else whole_numbers(item) for name, item in value.items()}
     if isinstance(value, list):
@@ -65,7 +65,7 @@ def apply(doc: dict[str, Any], patch: dict[str, Any], info: Kinded) -> dict[str,
 
 
 def field_of(node: SchemaNode, key: str) -> Field:
-    """What a patch needs to know of a value in an object or map; values without a type are replaced as a whole."""
+    """Returns the patch metadata (strategy, merge key) of a field. Untyped values are replaced as a whole."""
     if isinstance(node, ObjectNode):
         return node.fields.get(key, _UNTYPED)
     if isinstance(node, MapNode):

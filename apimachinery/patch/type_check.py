@@ -1,7 +1,7 @@
-"""Whether an applied configuration has its type's shape: the complaints upstream's field-ownership library makes.
+"""Validates an apply configuration against its schema, with the messages of structured-merge-diff.
 
-Checks only what field ownership needs: maps, lists and scalars in the right places, no unknown fields, and unique keys
-in lists. The decoder checks ranges and formats later.
+Checks only what field ownership needs: the positions of maps, lists and scalars, unknown fields, and unique list keys.
+The decoder checks ranges and formats later.
 """
 
 from collections.abc import Iterator
@@ -28,7 +28,9 @@ class Complaint(NamedTuple):
 
 
 def complaints(config: Any, typed: Field, unique: bool = True) -> str:
-    """All errors, one per line; "" if there are none. Objects in the store need no `unique` keys in their lists."""
+    """Returns all schema errors, one per line, or "". Pass `unique=False` for stored objects, whose list keys may
+    repeat.
+    """
     try:
         found = [str(one) for one in _check(config, typed, ()) if unique or not one.text.startswith(_DUPLICATE)]
     except RecursionError:

@@ -19,7 +19,7 @@ PARTIAL = "PartialObjectMetadata"
 
 
 def open_envelope(data: bytes) -> tuple[str, str, bytes]:
-    """`apiVersion`, `kind` and the inner message. Raises WireError if the bytes are not an envelope."""
+    """Unwraps a runtime.Unknown envelope into (apiVersion, kind, message). Raises WireError if it is malformed."""
     if not data.startswith(PREFIX):
         raise WireError("provided data does not appear to be a protobuf message, expected prefix [107 56 115 0]")
     envelope = _parts(data, len(PREFIX))
@@ -55,22 +55,22 @@ def knows(group: str, version: str, kind: str) -> bool:
 
 
 def decode(data: bytes) -> dict[str, Any]:
-    """The object in an envelope, with its `apiVersion` and `kind`; WireError on anything malformed."""
+    """Decodes an enveloped protobuf object, including `apiVersion` and `kind`. Raises WireError if it is malformed."""
     return decode_message(*open_envelope(data))
 
 
 def decode_message(api_version: str, kind: str, message: bytes) -> dict[str, Any]:
-    """The same for what `open_envelope` returns."""
+    """Decodes a protobuf message that `open_envelope` has unwrapped."""
     return {"apiVersion": api_version, "kind": kind, **messages.decode(_node(api_version, kind), message)}
 
 
 def encode(obj: dict[str, Any]) -> bytes:
-    """An object, a list or a Status in its envelope; WireError for kinds that have no protobuf form."""
+    """Encodes an object, list or Status as enveloped protobuf. Raises WireError for kinds without a protobuf form."""
     return close_envelope(obj.get("apiVersion", ""), obj.get("kind", ""), encode_message(obj))
 
 
 def encode_list(api_version: str, list_kind: str, metadata: dict[str, Any], items: Iterable[bytes]) -> bytes:
-    """A list whose items are encoded already, as messages without envelopes."""
+    """Encodes a list from items that are already protobuf messages without envelopes."""
     meta = _node("v1", "Status").fields["metadata"].node
     assert isinstance(meta, ObjectNode)
     parts = [wire.length_field(1, messages.encode(meta, metadata))]
@@ -79,7 +79,7 @@ def encode_list(api_version: str, list_kind: str, metadata: dict[str, Any], item
 
 
 def encode_message(obj: dict[str, Any]) -> bytes:
-    """An object without its envelope, as lists hold it."""
+    """Encodes an object as protobuf without an envelope, as used for list items."""
     api_version, kind = obj.get("apiVersion", ""), obj.get("kind", "")
     if kind == PARTIAL and api_version.startswith("meta.k8s.io/"):  # metadata of any kind, including custom ones
         meta = object_meta()
@@ -89,6 +89,6 @@ def encode_message(obj: dict[str, Any]) -> bytes:
 
 
 def watch_frame(event_type: str, envelope: bytes) -> bytes:
-    """One event of a watch: its length in four bytes, then the event with the object in its envelope."""
+    """Encodes a watch event: a four-byte length, then the event with the enveloped object."""
     event = wire.length_field(1, event_type.encode()) + wire.length_field(2, wire.length_field(1, envelope))
     return len(event).to_bytes(4, "big") + event

@@ -67,7 +67,7 @@ def slots_of(type_name: str, node: ObjectNode) -> dict[int, _Slot]:
 
 
 def decode(node: ObjectNode, data: bytes) -> dict[str, Any]:
-    """The object in canonical form. Raises WireError if the bytes are not such a message."""
+    """Decodes a protobuf message to an object in canonical form. Raises WireError if it is malformed."""
     try:
         return _object(node.name, node, data, 0, len(data))
     except RecursionError:
@@ -145,10 +145,10 @@ def _value(node: SchemaNode, data: bytes, kind: int, at: int, to: int) -> Any:
             return _object(node.name, node, data, at, to)
         if (known := node.messages.get(data[at:to])) is not None:
             return orjson.loads(known)
-        made = _object(node.name, node, data, at, to)
-        if 0 < len(text := content(made)) <= LONGEST_REPEATED:
+        decoded = _object(node.name, node, data, at, to)
+        if 0 < len(text := content(decoded)) <= LONGEST_REPEATED:
             node.messages.keep(data[at:to], trimmed(text))
-        return made
+        return decoded
     if kind == VARINT and isinstance(node, BooleanNode):
         return at != 0
     if isinstance(node, _PACKABLE):
@@ -231,7 +231,7 @@ def _union(node: UnionNode, data: bytes, start: int, end: int) -> Any:
 
 
 def encode(node: ObjectNode, obj: dict[str, Any]) -> bytes:
-    """The message for an object that has been decoded, or otherwise fits its schema."""
+    """Encodes an object as a protobuf message. The object must conform to its schema."""
     return _message(node.name, node, obj)
 
 

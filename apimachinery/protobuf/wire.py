@@ -16,7 +16,7 @@ class WireError(ValueError):
 
 
 def read_varint(data: bytes, at: int, end: int) -> tuple[int, int]:
-    """An unsigned number and the position after it."""
+    """Reads an unsigned varint; returns its value and the offset after it."""
     value = shift = 0
     while True:
         if at >= end:

@@ -170,7 +170,7 @@ def essentials() -> dict[str, Any]:
 
 
 def prepare(schemas: Mapping[str, Any]) -> None:
-    """Call it before `types`, with the `essentials` of an earlier process, which are read much faster than the file."""
+    """Preloads the `essentials` of an earlier process, which load much faster than the file. Call it before `types`."""
     _prepared.update(schemas)
 
 
@@ -214,7 +214,7 @@ def _without_descriptions(value: Any) -> Any:
 
 @lru_cache(maxsize=1)
 def types() -> Types:
-    """The types of all kinds. The schemas themselves are freed afterwards, unless they were prepared."""
+    """Returns the schema nodes of all built-in kinds. The raw schemas are freed afterwards, unless preloaded."""
     return _Builder(_prepared).build(at_once=False) if _prepared else _Builder(served()).build(at_once=True)
 
 

@@ -28,7 +28,7 @@ def file() -> Path:
 
 
 def data(name: str) -> bytes:
-    """A file beside the schemas, which `make kubernetes` writes."""
+    """Reads a data file that `make kubernetes` has generated in this directory."""
     return Path(__file__).with_name(name).read_bytes()
 
 

@@ -12,7 +12,10 @@ from apimachinery.schema import definitions
 
 
 class Fact(NamedTuple):
-    """A field of a message. An embedded struct has no name, since its fields belong to the parent in JSON."""
+    """The protobuf number and zero-value handling of a field.
+
+    An embedded struct has no name, since its fields belong to the parent in JSON.
+    """
 
     name: str
     number: int
@@ -39,7 +42,7 @@ def of(type_name: str) -> list[Fact]:
 
 @lru_cache(maxsize=1024)
 def by_name(type_name: str) -> dict[str, Fact]:
-    """The facts for all fields in JSON, including those of embedded structs."""
+    """Returns a type's field tags by JSON name, including the fields of embedded structs."""
     found: dict[str, Fact] = {}
     for fact in of(type_name):
         found.update(by_name(fact.embedded) if fact.embedded else {fact.name: fact})

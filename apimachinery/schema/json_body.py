@@ -20,7 +20,7 @@ class SyntaxProblem(ValueError):
 
 
 def parse(data: bytes) -> Any:
-    """The value of a JSON text. Raises SyntaxProblem if it is invalid or nested too deeply."""
+    """Parses JSON. Raises `SyntaxProblem` if it is invalid or nested too deeply."""
     try:
         return orjson.loads(data)
     except orjson.JSONDecodeError as error:

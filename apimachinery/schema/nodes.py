@@ -36,7 +36,7 @@ class DecodeError(ValueError):
 
 
 class Mismatch(Exception):
-    """A value has the wrong JSON type; the innermost object on the way up adds the place."""
+    """A value has the wrong JSON type; the innermost enclosing object adds the field path."""
 
     def __init__(self, value: Any, go_type: str) -> None:
         super().__init__()
@@ -45,7 +45,7 @@ class Mismatch(Exception):
 
 
 class Findings(Struct):
-    """Problems that a lenient decoder drops and a strict one refuses."""
+    """Collects the fields dropped during decoding; strict field validation rejects unknown fields."""
 
     unknown: list[str] = []
     #: Lists and maps that were sent empty and are stored as null or not at all, with their places.
@@ -63,7 +63,7 @@ def steps_to(place: Place) -> list[str | int]:
 
 
 def render(place: Place) -> str:
-    """`spec.containers[0].name`."""
+    """Formats a linked path as a field path, such as `spec.containers[0].name`."""
     text = ""
     for step in steps_to(place):
         if isinstance(step, int):
@@ -87,7 +87,7 @@ def json_word(value: Any) -> str:
 
 
 class SchemaNode:
-    """A type. A value whose Python type is `exact` needs no decoding."""
+    """The base class of API field types. A value whose Python type is `exact` needs no decoding."""
 
     exact: type | None = None
     go_type: str = ""
@@ -165,7 +165,7 @@ class FieldsNode(AnyNode):
 
 
 class BytesNode(SchemaNode):
-    """Bytes in base64, or one by one as numbers."""
+    """A byte string, given as base64 or as a list of numbers."""
 
     go_type = "[]uint8"
 

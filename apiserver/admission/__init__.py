@@ -1,4 +1,4 @@
-"""What happens to objects between decoding and storing: plugins that complete them, plugins that refuse them.
+"""Admission control: plugins that mutate or deny a request between decoding and storage.
 
-`options.build` makes the chain in upstream's order. Its `mutate` comes before an object is validated, `validate` after.
+`options.build` creates the chain in upstream's order. Its `mutate` runs before object validation, `validate` after.
 """

@@ -1,7 +1,7 @@
-"""CertificateApproval and CertificateSigning check who may approve and sign requests of a signer,
-ClusterTrustBundleAttest who may publish its authorities; also CertificateSubjectRestriction.
+"""Admission plugins for CertificateSigningRequests (CSRs), ClusterTrustBundles and PodCertificateRequests.
 
-The rights are `approve`, `sign` and `attest` on the virtual resource `signers`, by name or for all signers of a domain.
+They check the verbs `approve`, `sign` and `attest` on the virtual resource `signers`, granted by signer name or for all
+signers of a domain. CertificateSubjectRestriction checks the requested subject.
 """
 
 import base64
@@ -38,6 +38,8 @@ class _OfSigners(Plugin):
 
 
 class CertificateApproval(_OfSigners):
+    """Requires the `approve` permission on a CSR's signer to update its approval subresource."""
+
     subresources = frozenset({"approval"})
     handles = REQUESTS
 
@@ -46,6 +48,8 @@ class CertificateApproval(_OfSigners):
 
 
 class CertificateSigning(_OfSigners):
+    """Requires the `sign` permission on a CSR's signer to change its certificate or conditions."""
+
     subresources = frozenset({"status"})
     handles = REQUESTS
 
@@ -56,6 +60,8 @@ class CertificateSigning(_OfSigners):
 
 
 class ClusterTrustBundleAttest(_OfSigners):
+    """Requires the `attest` permission on a signer to publish a ClusterTrustBundle for it."""
+
     handles = frozenset({(GROUP, "clustertrustbundles")})
     operations = Plugin.operations
 
@@ -66,13 +72,13 @@ class ClusterTrustBundleAttest(_OfSigners):
 
 
 class PodCertificateSigning(_OfSigners):
-    """Checks answers to PodCertificateRequests; no flag turns it off."""
+    """Validates a signer's status update of a PodCertificateRequest. Always enabled."""
 
     handles = frozenset({(GROUP, "podcertificaterequests")})
     subresources = frozenset({"status"})
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Raises StatusError 422 that names the field, as upstream does."""
+        """Checks `notBefore` and the `sign` permission. Raises StatusError 422 naming the field, as upstream does."""
         assert request.old is not None
         status, signer = request.new.get("status") or {}, request.old["spec"]["signerName"]
         if same(status, request.old.get("status") or {}):
@@ -90,7 +96,7 @@ class PodCertificateSigning(_OfSigners):
 
 
 class CertificateSubjectRestriction(Plugin):
-    """Refuses certificate requests that would put the client into the group system:masters."""
+    """Denies CSRs for client certificates in the group system:masters."""
 
     handles = REQUESTS
     operations = frozenset({Operation.CREATE})
@@ -103,7 +109,7 @@ class CertificateSubjectRestriction(Plugin):
 
 
 def asked_subject(request: AdmissionRequest) -> x509.Name:
-    """The subject that a CertificateSigningRequest asks for. Raises StatusError 403 if it cannot be read."""
+    """Returns the X.509 subject of a CertificateSigningRequest. Raises StatusError 403 if it cannot be parsed."""
     try:
         data = base64.b64decode((request.new.get("spec") or {}).get("request") or "", validate=True)
         return x509.load_pem_x509_csr(data).subject

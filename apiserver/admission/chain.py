@@ -30,12 +30,12 @@ from kinds.resources import require
 CORE = ""
 PODS = frozenset({(CORE, "pods")})
 WITH_DELETIONS = frozenset({Operation.CREATE, Operation.UPDATE, Operation.DELETE})
-#: The most pairs of resource and operation for which the chain remembers the plugins to call.
+#: Size limit of the cache that maps resource and operation to the plugins to call.
 MOST_SELECTED = 1000
 
 
 class Parts(NamedTuple):
-    """What plugins are made of; `values` are the flags."""
+    """The dependencies passed to every admission plugin; `values` holds the parsed flags."""
 
     values: Values
     objects: Objects
@@ -47,12 +47,14 @@ class Parts(NamedTuple):
 
 
 class Plugin:
-    """The base class does nothing; subclasses override `mutate`, `validate` or both. Their names are upstream's.
+    """Base class of admission plugins. Subclasses have upstream's names and override `mutate`, `validate` or both.
 
-    The chain calls a plugin only for the resources in `handles`, as (group, plural), None for all, for the operations
-    in `operations` and the `subresources`, of which "" is the object itself. So a request pays only for plugins that
-    concern it, and `request.new` is there in those that see no deletions. `told_by` is the kind of object that
-    configures the plugin: while no such object exists, the chain skips the plugin, unless it reads files.
+    The chain calls a plugin only for the resources in `handles` ((group, plural) pairs; None for all), its `operations`
+    and its `subresources` ("" is the main resource). So a request pays only for relevant plugins, and `request.new` is
+    always set in plugins that do not handle DELETE.
+
+    `told_by` is the resource that configures the plugin. While no such object exists, the chain skips the plugin,
+    unless it is configured from files.
     """
 
     name: ClassVar[str]
@@ -64,7 +66,7 @@ class Plugin:
     is_default: ClassVar[bool] = True
     #: Whether it cannot work without its part of the file of `--admission-control-config-file`.
     lacks_configuration = False
-    #: Who hears of the objects in files that configure it, by plural.
+    #: Event handlers for objects loaded from static manifests, keyed by resource plural.
     listeners: Mapping[str, Callable[[Obj | None, Obj | None], None]] = {}
 
     def __init_subclass__(cls) -> None:
@@ -77,16 +79,16 @@ class Plugin:
         self._catalog = parts.catalog
 
     def configure(self, data: bytes) -> None:
-        """Takes its part of the file of `--admission-control-config-file`. Raises ValueError, or StatusError."""
+        """Loads the plugin's section of `--admission-control-config-file`. Raises ValueError or StatusError."""
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """Completes `request.obj` in place, or refuses."""
+        """Mutates `request.obj` in place. Raises StatusError to deny the request."""
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Refuses, or lets pass."""
+        """Validates the request without changing it. Raises StatusError to deny it."""
 
     async def _allowed(self, question: Attributes) -> bool:
-        """Whether a user has a right that the request needs besides its own."""
+        """Returns whether the authorizer grants an additional permission that the request needs."""
         verdict, _ = await decided(self._authorizer, question)
         return verdict is AccessDecision.ALLOW
 
@@ -102,20 +104,20 @@ class _Half(Struct, frozen=True):
 
 
 class Chain(Admission):
-    """Plugins in order; the first refusal ends the request.
+    """Runs admission plugins in order; the first denial fails the request.
 
-    When a webhook has changed the object, all mutating plugins see it a second time: an earlier plugin may have to
-    complete or refuse what the webhook added.
+    If a webhook changed the object, all mutating plugins are reinvoked: an earlier plugin may have to default or deny
+    what the webhook added.
     """
 
     def __init__(self, plugins: Iterable[Plugin], clock: Clock, always: Iterable[Plugin] = ()) -> None:
-        """`always` are asked first; no flag turns them off."""
+        """The plugins in `always` run first and cannot be disabled."""
         self.plugins = tuple(plugins)
         self._all = (*always, *self.plugins)
         self._monotonic = clock.monotonic
         self._selected: dict[tuple[str, str, Operation, str], tuple[_Half, _Half]] = {}
         self._idle: set[Plugin] = set()
-        #: What runs for ever: follows the files of plugins.
+        #: Background tasks that reload the plugins' static manifests.
         self.background: Sequence[Callable[[], Coroutine[None, None, None]]] = ()
         empty_at_rest(self._forget)
 
@@ -123,7 +125,9 @@ class Chain(Admission):
         self._selected.clear()
 
     def follow(self, objects: Objects, awake: Collection[str] = ()) -> None:
-        """Starts watching the objects that configure plugins; one without such objects is skipped if not `awake`."""
+        """Watches the resources that configure plugins, to skip plugins that have none, except those named
+        in `awake`.
+        """
         for plugin in self.plugins:
             if plugin.told_by is not None and plugin.name not in awake:
                 group, plural = plugin.told_by
@@ -175,7 +179,7 @@ class Chain(Admission):
         key = (request.info.group, request.info.plural, request.operation, request.subresource)
         found = self._selected.get(key)
         if found is None:
-            if len(self._selected) >= MOST_SELECTED:  # most of them belong to custom kinds that are gone
+            if len(self._selected) >= MOST_SELECTED:  # most of them belong to custom resources that are gone
                 self._selected.clear()
             concerned = [
                 plugin
@@ -197,7 +201,9 @@ def _half(step: str, operation: Operation, plugins: Iterable[tuple[Step, str]]) 
 
 
 def refuse(request: AdmissionRequest, why: object) -> StatusError:
-    """A 403 that names the request's object as upstream does. If `why` is a 403 already, returns it unchanged."""
+    """Returns a 403 error naming the request's object, as upstream does. If `why` is already a 403,
+    returns it as is.
+    """
     if isinstance(why, StatusError):
         if why.code == 403:
             return why
@@ -212,7 +218,7 @@ ADMIT, VALIDATE = "admit", "validate"
 
 
 class Timing(Struct, frozen=True):
-    """Times of one plugin, or of all together, for mutating or validating one operation."""
+    """Latency histograms of one plugin, or of a whole admission phase, for one operation."""
 
     passed: Distribution
     refused: Distribution

@@ -1,9 +1,9 @@
-"""Checks who may write the status of ResourceClaims: each part of the status needs a right of its own.
+"""Authorizes ResourceClaim status updates field by field.
 
-The right to write `resourceclaims/status` is not enough. To change which devices a claim gets, or which pods use them,
-a user needs the same verb on `resourceclaims/binding` in the whole cluster. To change the reported state of a device, a
-user needs a verb on `resourceclaims/driver` with the driver's name: `arbitrary-node:update` for devices of any node,
-`associated-node:update` for devices of the node on which the user's own pod runs.
+Permission on `resourceclaims/status` is not enough. Changing `allocation` or `reservedFor` needs the same verb on
+`resourceclaims/binding`, cluster-wide. Changing a device's status needs a verb on `resourceclaims/driver` for the
+driver's name: `arbitrary-node:update` for devices of any node, or `associated-node:update` for devices of the node that
+runs the user's pod.
 """
 
 from msgspec.structs import replace
@@ -25,51 +25,53 @@ _DEVICE = ("driver", "pool", "device", "shareID")
 
 
 class ClaimStatusRights(Plugin):
-    """No flag turns it off."""
+    """Checks the per-field permissions of a ResourceClaim status update. Always enabled."""
 
     handles = frozenset({(GROUP, "resourceclaims")})
     operations = frozenset({Operation.UPDATE})
     subresources = frozenset({"status"})
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Raises StatusError 422 that names the fields, as upstream does."""
+        """Checks admin access, binding and driver permissions. Raises StatusError 422 naming the fields,
+        like upstream.
+        """
         new, old = request.new.get("status") or {}, (request.old or {}).get("status") or {}
         found = await admin_access.problems_of_status(self._objects, request.namespace, new, old)
-        asked = Attributes(
+        attributes = Attributes(
             request.user, request.verb, "", GROUP, request.info.version, "resourceclaims", "status", request.namespace
         )
-        found += [*await self._binding(asked, new, old), *await self._devices(asked, new, old)]
+        found += [*await self._binding(attributes, new, old), *await self._devices(attributes, new, old)]
         if found:
             raise errors.invalid(GROUP, "ResourceClaim", request.name, found)
 
-    async def _binding(self, asked: Attributes, new: Obj, old: Obj) -> list[FieldError]:
+    async def _binding(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
         if all(same(new.get(field), old.get(field)) for field in ("allocation", "reservedFor")):
             return []
-        refusal = await self._refusal(replace(asked, subresource="binding", namespace=""))
-        if refusal is None:
+        denial = await self._refusal(replace(attributes, subresource="binding", namespace=""))
+        if denial is None:
             return []
-        needed = f'requires resource="resourceclaims/binding", verb="{asked.verb}" permission'
-        detail = f"changing status.allocation or status.reservedFor {needed}: {refusal.message}"
+        needed = f'requires resource="resourceclaims/binding", verb="{attributes.verb}" permission'
+        detail = f"changing status.allocation or status.reservedFor {needed}: {denial.message}"
         return [forbidden(_STATUS.child("allocation"), detail)]
 
-    async def _devices(self, asked: Attributes, new: Obj, old: Obj) -> list[FieldError]:
+    async def _devices(self, attributes: Attributes, new: Obj, old: Obj) -> list[FieldError]:
         if not new.get("allocation"):  # without an allocation there are no devices to report on
             return []
         places = ["associated-node", "arbitrary-node"]
-        if not runs_on(asked.user, allocated_node(new["allocation"])):
+        if not runs_on(attributes.user, allocated_node(new["allocation"])):
             places.remove("associated-node")
-        verbs = [f"{place}:{asked.verb}" for place in places]
+        verbs = [f"{place}:{attributes.verb}" for place in places]
         found = []
         for driver in sorted(changed_drivers(new, old)):
-            refusals: list[str] = []
+            failures: list[str] = []
             for verb in verbs:
-                refusal = await self._refusal(replace(asked, verb=verb, subresource="driver", name=driver))
-                if refusal is None:
+                denial = await self._refusal(replace(attributes, verb=verb, subresource="driver", name=driver))
+                if denial is None:
                     break
-                refusals.append(refusal.message)
+                failures.append(denial.message)
             else:
                 needed = f'requires resource="resourceclaims/driver", verb="[{" ".join(verbs)}]" permission'
-                found.append(forbidden(_STATUS.child("devices"), f"changing status.devices {needed}: {refusals[0]}"))
+                found.append(forbidden(_STATUS.child("devices"), f"changing status.devices {needed}: {failures[0]}"))
         return found
 
     async def _refusal(self, question: Attributes) -> StatusError | None:
@@ -87,7 +89,7 @@ def changed_drivers(new: Obj, old: Obj) -> set[str]:
 
 
 def allocated_node(allocation: Obj) -> str:
-    """The one node on which the devices are, "" where they can be used from several."""
+    """Returns the node to which a ResourceClaim allocation is pinned, or "" if it is usable from several nodes."""
     match (allocation.get("nodeSelector") or {}).get("nodeSelectorTerms"):
         case [{"matchFields": [{"key": "metadata.name", "operator": "In", "values": [str(name)]}]} as term]:
             return "" if term.get("matchExpressions") else name

@@ -1,10 +1,4 @@
-"""What pods, claims and Ingresses get from the class that they name, or from the default one.
-
-DefaultStorageClass, DefaultIngressClass: an object that names no class gets the one marked as default.
-PersistentVolumeClaimResize: a claim may grow only if its storage class allows it. StorageObjectInUseProtection:
-volumes and claims get the finalizer that keeps them while they are used. Priority: a pod gets the value and the
-preemption policy of its PriorityClass. RuntimeClass: it gets the overhead and node selection of its RuntimeClass.
-"""
+"""Admission plugins for StorageClass, IngressClass, PriorityClass and RuntimeClass, and for storage protection."""
 
 from collections.abc import Mapping
 from typing import Any, ClassVar
@@ -30,7 +24,7 @@ STORAGE_CLASSES = require("storage.k8s.io/v1", "storageclasses")
 
 
 class _DefaultClass(Plugin):
-    """Without `field`, and without the older `annotation` for it, the newest class with one of the `marks` counts."""
+    """Sets `field` to the newest class annotated with one of `marks`, unless it or the legacy `annotation` is set."""
 
     operations = CREATE_ONLY
     field: ClassVar[str]
@@ -48,17 +42,23 @@ class _DefaultClass(Plugin):
 
 
 class DefaultStorageClass(_DefaultClass):
+    """Assigns the default StorageClass to a new PVC that names none."""
+
     handles = frozenset({(CORE, "persistentvolumeclaims")})
     field, annotation, classes, marks = "storageClassName", CLASS_ANNOTATION, STORAGE_CLASSES, DEFAULT_MARKS
 
 
 class DefaultIngressClass(_DefaultClass):
+    """Assigns the default IngressClass to a new Ingress that names none."""
+
     handles = frozenset({("networking.k8s.io", "ingresses")})
     field, annotation = "ingressClassName", "kubernetes.io/ingress.class"
     classes, marks = require("networking.k8s.io/v1", "ingressclasses"), ("ingressclass.kubernetes.io/is-default-class",)
 
 
 class StorageObjectInUseProtection(Plugin):
+    """Adds the finalizer that keeps PVs, PVCs and VolumeAttributesClasses from being deleted while in use."""
+
     handles = frozenset(FINALIZERS)
     operations = CREATE_ONLY
 
@@ -71,6 +71,8 @@ class StorageObjectInUseProtection(Plugin):
 
 
 class PersistentVolumeClaimResize(Plugin):
+    """Allows expanding a PVC only if it is bound and its StorageClass sets allowVolumeExpansion."""
+
     handles = frozenset({(CORE, "persistentvolumeclaims")})
     operations = frozenset({Operation.UPDATE})
 
@@ -98,6 +100,11 @@ PRIORITY_CLASSES = require("scheduling.k8s.io/v1", "priorityclasses")
 
 
 class Priority(Plugin):
+    """Sets a pod's priority and preemptionPolicy from its PriorityClass.
+
+    Also denies a second global default and the deletion of a system PriorityClass.
+    """
+
     handles = PODS | {("scheduling.k8s.io", "priorityclasses")}
     operations = frozenset({Operation.CREATE, Operation.UPDATE, Operation.DELETE})
 
@@ -157,6 +164,8 @@ class Priority(Plugin):
 
 
 class RuntimeClass(Plugin):
+    """Applies the overhead, node selector and tolerations of a pod's RuntimeClass."""
+
     handles = PODS
     operations = frozenset({Operation.CREATE})
 

@@ -1,6 +1,6 @@
-"""Users cannot grant rights that they do not hold, unless they may `escalate` the role or `bind` it.
+"""RBAC privilege escalation prevention: users grant only permissions they hold, unless they may `escalate` or `bind`.
 
-Upstream checks this where roles are stored; here it is a validating admission plugin with the same answers.
+Upstream checks this in the RBAC registry; here it is a validating admission plugin with the same responses.
 """
 
 from apimachinery import Obj
@@ -18,7 +18,7 @@ _COLLECTORS_FIELDS = ("ownerReferences", "finalizers", "selfLink", "managedField
 
 
 class EscalationCheck(Plugin):
-    """Always on if RBAC is one of the authorisation modes."""
+    """Denies roles and bindings that escalate privileges. Always enabled if RBAC is an authorization mode."""
 
     handles = frozenset((GROUP, plural) for plural in (*ROLES, *BINDINGS))
 

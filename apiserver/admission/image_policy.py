@@ -1,5 +1,6 @@
-"""ImagePolicyWebhook: another server decides which images pods may use (ImageReview). It is asked as others are that
-kubeconfigs name, and if it does not answer, no pod may, unless the configuration says `defaultAllow`.
+"""The ImagePolicyWebhook plugin: an external backend decides, through an ImageReview, which images pods may use.
+
+The backend is configured by a kubeconfig. If it fails, all pods are denied unless `defaultAllow` is set.
 """
 
 import logging
@@ -15,12 +16,12 @@ from serving.config_file import Strict, decode_part
 
 log = logging.getLogger(__name__)
 DOMAIN = ".image-policy.k8s.io/"
-#: How long the server has for an answer.
+#: Timeout of a call to the backend.
 ANSWER_SECONDS = 30.0
 
 
 class ImagePolicy(Strict, frozen=True):
-    """0 stands for the default of a time; -1 remembers nothing, and does not wait between tries."""
+    """The plugin's `imagePolicy` configuration. For durations, 0 means the default; -1 disables caching or backoff."""
 
     kubeConfigFile: str
     allowTTL: int = 0
@@ -30,7 +31,7 @@ class ImagePolicy(Strict, frozen=True):
     defaultAllow: bool = False
 
     def seconds(self, field: str, default: float, scale: float = 1.0, most: float = 1800.0) -> float:
-        """Raises ValueError."""
+        """Returns a duration field in seconds. Raises ValueError if it is out of range."""
         given = getattr(self, field)
         if given in (0, -1):
             return 0.0 if given else default
@@ -68,8 +69,8 @@ class ImagePolicyWebhook(Plugin):
         fields = ("ephemeralContainers",) if request.subresource else ("containers", "initContainers")
         images = [{"image": one.get("image", "")} for field in fields for one in pod["spec"].get(field) or ()]
         annotations = pod["metadata"].get("annotations") or {}
-        told = {key: value for key, value in annotations.items() if DOMAIN in key}
-        spec = {"containers": images, "annotations": told, "namespace": request.namespace}
+        policy_annotations = {key: value for key, value in annotations.items() if DOMAIN in key}
+        spec = {"containers": images, "annotations": policy_annotations, "namespace": request.namespace}
         status = self._known.get(spec)
         if status is None:
             review = {"apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview", "spec": spec}

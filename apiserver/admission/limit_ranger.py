@@ -1,6 +1,4 @@
-"""LimitRanger: fills in the requests and limits that containers leave out, and refuses values outside of a
-LimitRange.
-"""
+"""The LimitRanger plugin: defaults containers' requests and limits, and denies values outside a LimitRange."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import islice
@@ -69,6 +67,7 @@ def set_defaults(pod: Obj, limit_range: list[Obj]) -> None:
 
 
 def judge_pod(pod: Obj, limit_range: list[Obj]) -> Iterator[str]:
+    """Yields a message for each LimitRange constraint that the pod or one of its containers violates."""
     spec = pod.get("spec") or {}
     for limit in limit_range:
         if limit.get("type") == "Container":
@@ -81,6 +80,7 @@ def judge_pod(pod: Obj, limit_range: list[Obj]) -> Iterator[str]:
 
 
 def judge_claim(claim: Obj, limit_range: list[Obj]) -> Iterator[str]:
+    """Yields a message for each LimitRange constraint that the PVC violates."""
     requests = amounts(((claim.get("spec") or {}).get("resources") or {}).get("requests"))
     for limit in limit_range:
         if limit.get("type") == "PersistentVolumeClaim":
@@ -105,7 +105,7 @@ def _bounds(limit: Obj, key: str) -> Iterable[tuple[str, Quantity]]:
 def _beyond(
     field: str, kind: str, name: str, bound: Quantity, known: Sequence[tuple[str, Quantity | None]]
 ) -> Iterator[str]:
-    """The first of the `known` amounts must be there; the first that is wrong is told."""
+    """Reports the first of the `known` amounts that is out of bounds. The first amount is required."""
     text = f"{field}imum {name} usage per {kind} is {bound}"
     if known[0][1] is None:
         yield f"{text}.  No {known[0][0]} is specified"

@@ -1,7 +1,7 @@
-"""`--admission-control-config-file`: webhooks and policies in files (KEP-5793).
+"""Loads `--admission-control-config-file`, including webhooks and policies from static manifests (KEP-5793).
 
-They are there before the API and without it, nobody changes them through it, and they also judge what configures
-admission.
+Static manifests take effect before the API is up, cannot be changed through it, and also apply to the resources that
+configure admission.
 """
 
 import logging
@@ -32,7 +32,7 @@ from serving import config_file
 
 log = logging.getLogger(__name__)
 FLAG, API_VERSION = "admission-control-config-file", f"{REGISTRATION}/v1"
-#: The kinds of configurations that can name a folder, by the name of their plugin.
+#: The configuration kinds that have `staticManifestsDir`, keyed by plugin name.
 KINDS = {
     "MutatingAdmissionPolicy": "MutatingAdmissionPolicyConfiguration",
     "MutatingAdmissionWebhook": "WebhookAdmissionConfiguration",
@@ -46,7 +46,7 @@ OLD = {"imagePolicy": "ImagePolicyWebhook", "podNodeSelectorPluginConfig": "PodN
 
 class PluginConfiguration(config_file.Strict, frozen=True):
     name: str
-    #: The place of a file that has the `configuration`, from the folder of this one.
+    #: Path of a file that holds the `configuration`, relative to this file's directory.
     path: str = ""
     configuration: dict[str, Any] | None = None
 
@@ -64,17 +64,17 @@ class ManifestConfiguration(config_file.Strict, frozen=True):
     kubeConfigFile: str = ""
 
     def __post_init__(self) -> None:
-        folder = self.staticManifestsDir
-        if folder and not (Path(folder).is_absolute() and Path(folder).is_dir()):
-            raise ValueError(f"staticManifestsDir must be the absolute path of a folder, and {folder!r} is none")
+        directory = self.staticManifestsDir
+        if directory and not (Path(directory).is_absolute() and Path(directory).is_dir()):
+            raise ValueError(f"staticManifestsDir must be the absolute path of a folder, and {directory!r} is none")
 
 
 def configure(plugins: Iterable[Plugin], file: str, clock: Clock) -> dict[str, str]:
-    """Gives each plugin what the file says of it. Returns the folders with manifests, by the name of the plugin.
+    """Passes each plugin its section of the admission configuration file.
 
-    Raises OSError, or ValueError that names the file.
+    Returns the static manifest directories, keyed by plugin name. Raises OSError, or ValueError naming the file.
     """
-    folders, named = {}, {plugin.name: plugin for plugin in plugins}
+    directories, named = {}, {plugin.name: plugin for plugin in plugins}
     try:
         for part in _parts(Path(file).read_bytes(), Path(file).name):
             data = orjson.dumps(part.configuration)
@@ -91,14 +91,14 @@ def configure(plugins: Iterable[Plugin], file: str, clock: Clock) -> dict[str, s
                 chosen = config_file.decode(data, KINDS[plugin.name], ("v1",), ManifestConfiguration)
                 if chosen.kubeConfigFile and isinstance(plugin, Webhooks):
                     plugin.callers = Callers(chosen.kubeConfigFile, clock)
-                folders[plugin.name] = chosen.staticManifestsDir
+                directories[plugin.name] = chosen.staticManifestsDir
     except (StatusError, ValueError) as error:
         raise ValueError(f"--{FLAG}: {file}: {error}") from None
-    return {name: folder for name, folder in folders.items() if folder}
+    return {name: directory for name, directory in directories.items() if directory}
 
 
 def _parts(data: bytes, file: str) -> Sequence[PluginConfiguration]:
-    """What a file says of each plugin. The oldest files have no `kind`, and are those of a plugin themselves."""
+    """Returns the per-plugin sections of a file. A legacy file has no `kind` and is itself a plugin's configuration."""
     given = yaml_body.parse(data)[0]
     if isinstance(given, dict) and "kind" not in given and (old := [OLD[key] for key in given if key in OLD]):
         return [PluginConfiguration(name, file) for name in old]
@@ -107,9 +107,9 @@ def _parts(data: bytes, file: str) -> Sequence[PluginConfiguration]:
 
 
 def follow(plugin: Plugin, folder: str, clock: Clock) -> Callable[[], Coroutine[Any, Any, None]]:
-    """Tells the plugin's `listeners` of the folder's objects. The result does so when they change, for ever.
+    """Loads a manifest directory into the plugin's `listeners`, and returns a task function that reloads it on change.
 
-    Raises OSError, or ValueError that names the file. If that happens later, the earlier objects stay in use.
+    Raises OSError, or ValueError naming the file. If a reload fails, the previous objects stay in effect.
     """
     followed = FollowedFile(FLAG, folder, "manifest_admission", clock, plugin=plugin.name)
     present: dict[tuple[str, str], Obj] = {}
@@ -130,7 +130,7 @@ def follow(plugin: Plugin, folder: str, clock: Clock) -> Callable[[], Coroutine[
 
 
 def read(files: Mapping[str, str], plurals: Iterable[str]) -> dict[tuple[str, str], Obj]:
-    """The objects by plural and name. Raises ValueError that names the file."""
+    """Parses and validates manifests into objects keyed by (plural, name). Raises ValueError naming the file."""
     kinds = {info.kind: info for info in (require(API_VERSION, plural) for plural in plurals)}
     found: dict[tuple[str, str], Obj] = {}
     places: dict[tuple[str, str], str] = {}

@@ -1,4 +1,4 @@
-"""What a kubelet may create and change: it creates only mirror pods, which stand for the pods it reads from files."""
+"""NodeRestriction's pod rules: a kubelet may create only mirror pods, and update only its own pods' status."""
 
 from apimachinery import Obj, errors
 from apimachinery.fields import quote
@@ -6,7 +6,7 @@ from apiserver.admission.chain import refuse
 from apiserver.authz import references
 from apiserver.ports import AdmissionRequest, Operation
 
-#: Volumes that refer to no API object. All others are refused, also types that are newer than this list.
+#: Volumes that refer to no API object. All others are rejected, also types that are newer than this list.
 _FREE = """\
 awsElasticBlockStore azureDisk cephfs cinder downwardAPI emptyDir fc flexVolume flocker gcePersistentDisk gitRepo
 hostPath image iscsi nfs photonPersistentDisk portworxVolume quobyte rbd scaleIO storageos vsphereVolume"""
@@ -14,6 +14,7 @@ _FREE_VOLUMES = frozenset(_FREE.split())
 
 
 def check_create(node: str, request: AdmissionRequest, stored_node: Obj | None) -> None:
+    """Denies a pod unless it is a mirror pod, bound to and owned by the node, that references no API objects."""
     pod = request.new
     metadata, me = pod["metadata"], f"node {quote(node)}"
     if references.MIRROR not in (metadata.get("annotations") or {}):
@@ -32,6 +33,7 @@ def check_create(node: str, request: AdmissionRequest, stored_node: Obj | None) 
 
 
 def check_status(node: str, request: AdmissionRequest) -> None:
+    """Denies a status update of another node's pod, or one that changes labels or ResourceClaim statuses."""
     if request.operation is not Operation.UPDATE or request.obj is None or request.old is None:
         raise refuse(request, f"unexpected operation {quote(request.operation.value)}")
     me, new, old = f"node {quote(node)}", request.obj, request.old

@@ -1,9 +1,4 @@
-"""NamespaceLifecycle refuses to create objects in namespaces that are absent or being deleted, and to delete three
-system namespaces.
-
-NamespaceAutoProvision creates an absent namespace when a user creates an object in it. NamespaceExists refuses every
-request in an absent namespace, also deletions, which NamespaceLifecycle lets pass. Both are off by default.
-"""
+"""Admission plugins that check the namespace of a request."""
 
 from collections import OrderedDict
 
@@ -17,6 +12,8 @@ NAMESPACES = require("v1", "namespaces")
 
 
 class NamespaceExists(Plugin):
+    """Denies every write in a missing namespace, even deletes, which NamespaceLifecycle allows. Off by default."""
+
     operations = WITH_DELETIONS
     subresources = None
     is_default = False
@@ -27,6 +24,8 @@ class NamespaceExists(Plugin):
 
 
 class NamespaceAutoProvision(Plugin):
+    """Creates a missing namespace when an object is created in it. Off by default."""
+
     operations = frozenset({Operation.CREATE})
     subresources = None
     is_default = False
@@ -41,16 +40,18 @@ class NamespaceAutoProvision(Plugin):
 
 
 async def find_namespace(objects: Objects, name: str) -> Obj:
-    """The namespace from the cache, or else from the store. Raises StatusError 404."""
+    """Returns a Namespace from the watch cache, falling back to etcd. Raises StatusError 404."""
     return await objects.needed(NAMESPACES, "", name)
 
 
 IMMORTAL = frozenset({"default", "kube-system", "kube-public"})
-DISTRUST_SECONDS = 30.0  # for this long after a deletion we ask the store, since the cache may be behind
+DISTRUST_SECONDS = 30.0  # read from etcd for this long after a deletion, since the cache may lag
 DISTRUSTED = 100
 
 
 class NamespaceLifecycle(Plugin):
+    """Denies creates in missing or terminating namespaces, and the deletion of three system namespaces."""
+
     operations = WITH_DELETIONS
     subresources = None
 
@@ -80,24 +81,24 @@ class NamespaceLifecycle(Plugin):
         if not request.namespace or request.operation in {Operation.DELETE, Operation.UPDATE}:
             return  # what has outlived its namespace can still be changed, for example to remove a finalizer
         if request.info.plural == "localsubjectaccessreviews":
-            return  # an answer about the namespace would tell this user whether it exists
+            return  # a response about the namespace would tell this user whether it exists
         if request.namespace in self._active and request.namespace not in self._deleted:
             return
         namespace = await self._find(request.namespace)
         if request.operation is Operation.CREATE and phase(namespace) == "Terminating":
             why = f"unable to create new content in namespace {request.namespace} because it is being terminated"
-            refusal = refuse(request, why)
-            assert refusal.details is not None
+            denial = refuse(request, why)
+            assert denial.details is not None
             cause = {
                 "reason": "NamespaceTerminating",
                 "message": f"namespace {request.namespace} is being terminated",
                 "field": "metadata.namespace",
             }
-            refusal.details["causes"] = [cause]
-            raise refusal
+            denial.details["causes"] = [cause]
+            raise denial
 
     async def _find(self, name: str) -> Obj:
-        """The namespace from the cache, or from the store if the cache may be behind. Raises StatusError 404."""
+        """The namespace from the cache, or from etcd if the cache may be behind. Raises StatusError 404."""
         namespace = self._objects.get(NAMESPACES, "", name)
         is_distrusted = self._deleted.get(name, 0.0) > self._clock.monotonic()
         if namespace is None or (is_distrusted and phase(namespace) == "Active"):

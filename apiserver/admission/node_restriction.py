@@ -48,7 +48,7 @@ class NodeRestriction(Plugin):
         }
 
     async def mutate(self, request: AdmissionRequest) -> None:
-        """Refuses early, as upstream does; changes nothing."""
+        """Checks a kubelet's request. Runs in the mutating phase, as upstream does, but changes nothing."""
         node, is_node = node_of(request.user)
         if not is_node:
             return
@@ -160,7 +160,9 @@ class NodeRestriction(Plugin):
         await self._need_right(request, "request-serviceaccounts-token-audience", audience, *about)
 
     async def _need_right(self, request: AdmissionRequest, verb: str, what: str, named: str, wanted: str) -> None:
-        """For `what` the pod's spec does not name; roles list it as a resource."""
+        """Requires permission for an audience or signer that the pod spec does not name; RBAC lists it as
+        a resource.
+        """
         place = {"namespace": request.namespace, "name": request.name}
         if not await self._allowed(Attributes(request.user, verb, version="v1", resource=what, **place)):
             lack = f"{request.user.name} is not authorized to request {wanted}"
@@ -236,9 +238,10 @@ def _fixed_part_of_claim(claim: Obj | None) -> dict[str, Any]:
 
 
 def check_node(node: str, request: AdmissionRequest) -> None:
-    """A kubelet may set labels that describe its Node, and not those by which others steer pods to nodes.
+    """Validates a kubelet's write to its own Node.
 
-    Nor may it set a range of pods, which every other node would route to it.
+    It may set descriptive labels, but not reserved labels that steer scheduling. It may not change taints or
+    ownerReferences, nor set a pod CIDR, which every other node would route to it.
     """
     new, old, me = request.new, request.old or {"metadata": {}}, f"node {quote(node)}"
     after, before = (one.get("spec") or {} for one in (new, old))
@@ -253,9 +256,11 @@ def check_node(node: str, request: AdmissionRequest) -> None:
     labels, labels_before = (one["metadata"].get("labels") or {} for one in (new, old))
     changed = {key for key in {*labels, *labels_before} if labels.get(key) != labels_before.get(key)}
     others = {key for key in changed if key not in DESCRIBING and not _within(key, *OWN_NAMESPACES)}
-    refused = [key for key in changed if _within(key, RESTRICTED) or (key in others and _within(key, *KUBERNETES))]
-    if refused:
-        raise refuse(request, f"{me} is not allowed to set the following labels: {', '.join(sorted(refused))}")
+    forbidden_labels = [
+        key for key in changed if _within(key, RESTRICTED) or (key in others and _within(key, *KUBERNETES))
+    ]
+    if forbidden_labels:
+        raise refuse(request, f"{me} is not allowed to set the following labels: {', '.join(sorted(forbidden_labels))}")
 
 
 def _within(key: str, *domains: str) -> bool:

@@ -1,10 +1,4 @@
-"""Plugins that are off until a flag asks for them, as in upstream.
-
-DenyServiceExternalIPs: users cannot add `externalIPs` to a Service, which would let it take over any address.
-AlwaysPullImages: a pod cannot run a private image without credentials merely because the node has it already; the
-kubelet asks the registry before each start. OwnerReferencesPermissionEnforcement: a user who may not delete an object
-cannot have the garbage collector delete it. AlwaysAdmit, AlwaysDeny: for testing how clients react; deprecated.
-"""
+"""Admission plugins that are off unless listed in `--enable-admission-plugins`, as in upstream."""
 
 import logging
 from collections.abc import Iterator
@@ -20,6 +14,8 @@ from kinds.rbac.rules import ALL
 
 
 class DenyServiceExternalIPs(Plugin):
+    """Denies new `externalIPs` on a Service, which would let it take over any IP address."""
+
     handles = frozenset({(CORE, "services")})
     is_default = False
 
@@ -33,6 +29,8 @@ log = logging.getLogger(__name__)
 
 
 class AlwaysAdmit(Plugin):
+    """Admits every request. Deprecated; for testing clients."""
+
     is_default = False
 
     def __init__(self, parts: Parts) -> None:
@@ -41,6 +39,8 @@ class AlwaysAdmit(Plugin):
 
 
 class AlwaysDeny(AlwaysAdmit):
+    """Denies every request. Deprecated; for testing clients."""
+
     operations = frozenset(Operation)
     subresources = None
 
@@ -52,6 +52,8 @@ ALWAYS = "Always"
 
 
 class AlwaysPullImages(Plugin):
+    """Forces imagePullPolicy to Always, so that a pod without credentials cannot run a cached private image."""
+
     handles = PODS
     is_default = False
 
@@ -84,6 +86,8 @@ def _policies(request: AdmissionRequest) -> Iterator[tuple[Path, Obj, str]]:
 
 
 class OwnerReferencesPermissionEnforcement(Plugin):
+    """Protects ownerReferences, so that a user who may not delete an object cannot have it garbage-collected."""
+
     subresources = None
     is_default = False
 
@@ -94,8 +98,8 @@ class OwnerReferencesPermissionEnforcement(Plugin):
             return
         if request.operation is Operation.UPDATE:
             info, place = request.info, {"namespace": request.namespace, "name": request.name}
-            question = Attributes(request.user, "delete", "", info.group, info.version, info.plural, **place)
-            if not await self._allowed(question):
+            attributes = Attributes(request.user, "delete", "", info.group, info.version, info.plural, **place)
+            if not await self._allowed(attributes):
                 raise refuse(request, "cannot set an ownerRef on a resource you can't delete")
         known = {one.get("uid") for one in old if one.get("blockOwnerDeletion")}
         blocking = [one for one in new if one.get("blockOwnerDeletion") and one.get("uid") not in known]
@@ -110,7 +114,7 @@ class OwnerReferencesPermissionEnforcement(Plugin):
         start = "cannot set blockOwnerDeletion"
         if info is None:
             raise refuse(request, f"{start} in this case because cannot find RESTMapping for the owner's kind")
-        question = Attributes(
+        attributes = Attributes(
             request.user,
             "update",
             group=group,
@@ -120,5 +124,5 @@ class OwnerReferencesPermissionEnforcement(Plugin):
             namespace=request.namespace if info.namespaced else "",
             name=owner.get("name") or "",
         )
-        if not await self._allowed(question):
+        if not await self._allowed(attributes):
             raise refuse(request, f"{start} if an ownerReference refers to a resource you can't set finalizers on")

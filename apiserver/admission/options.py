@@ -73,9 +73,9 @@ def declare(flags: FlagSet) -> None:
 
 
 def build(parts: Parts, rbac: RbacIndex | None) -> Chain:
-    """`rbac` is None if RBAC is no mode of authorisation.
+    """Builds the admission chain from the flags. `rbac` is None if RBAC is not an authorization mode.
 
-    Raises OSError, or ValueError that names the flag and what is wrong.
+    Raises OSError, or ValueError naming the invalid flag.
     """
     values, clock = parts.values, parts.clock
     makers = dict((one, None) if isinstance(one, str) else (one.name, one) for one in ORDER)
@@ -95,9 +95,11 @@ def build(parts: Parts, rbac: RbacIndex | None) -> Chain:
     if file := values["admission-control-config-file"]:
         from apiserver.admission import manifests  # few have such files
 
-        folders = manifests.configure(plugins, file, clock)
-        chain.background = [manifests.follow(one, folders[one.name], clock) for one in plugins if one.name in folders]
-        awake = {*folders, ResourceQuota.name}  # it may refuse what has no quota
+        directories = manifests.configure(plugins, file, clock)
+        chain.background = [
+            manifests.follow(one, directories[one.name], clock) for one in plugins if one.name in directories
+        ]
+        awake = {*directories, ResourceQuota.name}  # it may reject what has no quota
     if lacking := [one.name for one in plugins if one.lacks_configuration]:
         raise ValueError(f"--enable-admission-plugins: {lacking[0]} needs a file of --admission-control-config-file")
     chain.follow(parts.objects, awake)

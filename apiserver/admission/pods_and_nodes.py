@@ -1,14 +1,4 @@
-"""What a pod and its node have to do with each other.
-
-TaintNodesByCondition: a new node gets the not-ready taint, so that no pod is scheduled to it before it reports.
-PodTopologyLabels: copies the labels for zone and region from the node to the pod, so that containers can read them.
-PodResizeValidator: a pod cannot get more resources than its node has. NodeDeclaredFeatureValidator: a pod can change
-only in ways that its node declares to support (KEP-5328).
-
-PodNodeSelector: the pods of a namespace go to the nodes that its annotation selects.
-LimitPodHardAntiAffinityTopology: a pod's anti-affinity may keep others off a node, not off a whole zone. Both are off
-by default, as in upstream.
-"""
+"""Admission plugins for pod placement and for checks of a pod against its node."""
 
 from collections.abc import Mapping
 
@@ -30,6 +20,8 @@ NODES = require("v1", "nodes")
 
 
 class TaintNodesByCondition(Plugin):
+    """Adds the not-ready taint to a new Node, so that no pod is scheduled there before it reports its status."""
+
     handles = frozenset({(CORE, "nodes")})
     operations = frozenset({Operation.CREATE})
 
@@ -44,6 +36,8 @@ _LABELS = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region")
 
 
 class PodTopologyLabels(Plugin):
+    """Copies the node's zone and region labels to the pod, so that containers can read them."""
+
     handles = PODS
     operations = frozenset({Operation.CREATE})
     subresources = frozenset({"", "binding"})
@@ -80,6 +74,8 @@ class _AsksNode(Plugin):
 
 
 class PodResizeValidator(_AsksNode):
+    """Denies an in-place resize beyond the node's allocatable resources, or on a non-Linux node."""
+
     subresources = frozenset({"resize"})
 
     async def validate(self, request: AdmissionRequest) -> None:
@@ -94,9 +90,9 @@ class PodResizeValidator(_AsksNode):
         wanted, there = requests(pod), amounts((node.get("status") or {}).get("allocatable"))
         short = []
         for resource, count in (("cpu", Quantity.milli_value), ("memory", Quantity.value)):
-            asked, has = wanted.get(resource, ZERO), there.get(resource, ZERO)
-            if asked > has:
-                short.append(f"{resource}, requested: {count(asked)}, allocatable: {count(has)}")
+            requested, has = wanted.get(resource, ZERO), there.get(resource, ZERO)
+            if requested > has:
+                short.append(f"{resource}, requested: {count(requested)}, allocatable: {count(has)}")
         if short:
             why = f"node didn't have enough allocatable resources: {'; '.join(short)}"
             raise _because(refuse(request, why), "NodeCapacity")
@@ -108,6 +104,8 @@ def _because(error: StatusError, reason: str) -> StatusError:
 
 
 class NodeDeclaredFeatureValidator(_AsksNode):
+    """Denies pod updates that need a feature that the node does not declare (KEP-5328)."""
+
     subresources = frozenset({"", "resize"})
 
     async def validate(self, request: AdmissionRequest) -> None:
@@ -124,7 +122,7 @@ class NodeDeclaredFeatureValidator(_AsksNode):
 
 
 def _needed(spec: Obj, before: Obj) -> list[str]:
-    """The features that the change needs, sorted by name as upstream's refusal lists them."""
+    """The features that the change needs, sorted by name as upstream's rejection lists them."""
     found = []
     if not same(spec.get("resources"), before.get("resources")):
         found.append(RESIZE_POD)
@@ -138,6 +136,8 @@ NODE_SELECTOR = "scheduler.alpha.kubernetes.io/node-selector"
 
 
 class PodNodeSelector(Plugin):
+    """Merges a namespace's node-selector annotation into its pods' nodeSelector. Off by default, as in upstream."""
+
     handles = PODS
     operations = frozenset({Operation.CREATE})
 
@@ -162,8 +162,8 @@ class PodNodeSelector(Plugin):
     async def _merged(self, request: AdmissionRequest) -> dict[str, str]:
         """The labels that the namespace and the pod ask for. Raises StatusError where they contradict each other."""
         namespace = await find_namespace(self._objects, request.namespace)
-        said = (namespace["metadata"].get("annotations") or {}).get(NODE_SELECTOR)
-        wanted = self._default if said is None else _labels(said)
+        annotation = (namespace["metadata"].get("annotations") or {}).get(NODE_SELECTOR)
+        wanted = self._default if annotation is None else _labels(annotation)
         own = request.new.setdefault("spec", {}).get("nodeSelector") or {}
         if any(own.get(key, value) != value for key, value in wanted.items()):
             raise refuse(request, "pod node label selector conflicts with its namespace node label selector")
@@ -187,6 +187,8 @@ def _labels(selector: str) -> dict[str, str]:
 
 
 class LimitPodHardAntiAffinityTopology(Plugin):
+    """Limits required pod anti-affinity to the hostname topology key. Off by default, as in upstream."""
+
     handles = PODS
     is_default = False
 

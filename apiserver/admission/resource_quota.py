@@ -1,8 +1,8 @@
-"""ResourceQuota: adds what an object uses to the quotas of its namespace before the object is stored, and refuses what
-needs a quota by the plugin's configuration, but has none.
+"""The ResourceQuota plugin: charges an object's usage to its namespace's quotas before it is stored.
 
-This is a compare-and-swap of each quota's status, so that no two requests can take the same last piece. A request that
-fails afterwards leaves its charge behind until the quota controller counts again, as in upstream.
+Also denies configured `limitedResources` that no quota covers. Each quota's status is updated by compare-and-swap, so
+concurrent requests cannot overcommit it. If a request fails later, its charge remains until the quota controller
+recalculates usage, as in upstream.
 """
 
 import asyncio
@@ -35,7 +35,7 @@ class LimitedScope(Strict, frozen=True):
 
 
 class LimitedResource(Strict, frozen=True):
-    """Objects that need a quota: which use an amount with one of `matchContains` in its name, or are in a scope."""
+    """A resource that may be consumed only under a quota, matched by name substring (`matchContains`) or by scope."""
 
     resource: str
     apiGroup: str = ""
@@ -113,18 +113,18 @@ class ResourceQuota(Plugin):
         await self._waiting.setdefault(key, {}).setdefault(change, asyncio.get_running_loop().create_future())
 
     async def _write_waiting(self, key: tuple[str, str]) -> None:
-        """One write for all who wait. Of writes that overlap, all but one would be made again; one after the other,
-        each would wait for the disk.
+        """Batches all pending charges into one write. Concurrent writes would conflict; serial ones each
+        wait for disk.
         """
-        refusals: dict[Change, Exception] = {}
+        failures: dict[Change, Exception] = {}
 
         def change_all(current: Obj) -> Obj:
-            refusals.clear()  # they were about an older state
-            for change, answer in batch.items():
+            failures.clear()  # they were about an older state
+            for change, future in batch.items():
                 try:
-                    current = current if answer.cancelled() else change(current)
+                    current = current if future.cancelled() else change(current)
                 except StatusError as error:
-                    refusals[change] = error
+                    failures[change] = error
             return current
 
         while batch := self._waiting.pop(key):
@@ -133,10 +133,10 @@ class ResourceQuota(Plugin):
                 await self._objects.update_raw(QUOTAS, *key, change_all)
             except Exception as error:  # noqa: BLE001 - all fail: if it was stored, a second try would charge them twice
                 is_deleted = isinstance(error, StatusError) and error.code == 404  # so it limits nothing
-                refusals = {} if is_deleted else dict.fromkeys(batch, error)
-            for change, answer in batch.items():
-                if not answer.cancelled():
-                    answer.set_exception(refusals[change]) if change in refusals else answer.set_result(None)
+                failures = {} if is_deleted else dict.fromkeys(batch, error)
+            for change, future in batch.items():
+                if not future.cancelled():
+                    future.set_exception(failures[change]) if change in failures else future.set_result(None)
 
 
 class Charge:
@@ -170,7 +170,7 @@ class Charge:
         return {key: amount for key, amount in added.items() if amount > quota.ZERO}
 
     def demand(self, limited: Iterable[LimitedResource], quotas: Sequence[Obj]) -> None:
-        """Raises StatusError 403 if the request uses more than before, and lacks a quota for what needs one."""
+        """Enforces `limitedResources`: raises StatusError 403 if usage grows and no quota covers it."""
         kind, new = self._kind, self._request.new
         own = [one for one in limited if (one.apiGroup, one.resource) == kind]
         if not own or all(amount <= self._old.get(key, quota.ZERO) for key, amount in self._new.items()):
@@ -187,7 +187,9 @@ class Charge:
             raise refuse(self._request, f"insufficient quota to match these scopes: [{' '.join(shown)}]")
 
     def check(self, stored: Obj, part: Amounts) -> None:
-        """Raises StatusError 403 if the quota has too little left. What drivers report is counted, not refused."""
+        """Raises StatusError 403 if the quota would be exceeded. Drivers' status updates are charged but
+        never denied.
+        """
         if self._request.subresource == "status":
             return
         status = stored.get("status") or {}

@@ -1,6 +1,4 @@
-"""The objects of a request as webhooks and policies see them: in the version that their rule names. And whether a
-mutating one sees them a second time.
-"""
+"""Version conversion, selector matching and reinvocation tracking, shared by admission webhooks and policies."""
 
 from typing import Any
 
@@ -20,7 +18,7 @@ from kinds import writing
 
 
 async def seen_as(info: ResourceInfo, request: AdmissionRequest) -> tuple[Obj | None, Obj | None]:
-    """The object of a request and the old one in another version of their resource."""
+    """Returns the request's new and old object, converted to the API version of `info`."""
     obj, old = request.obj, request.old
     if request.kind is not None:
         return obj, old
@@ -79,7 +77,7 @@ async def replace(request: AdmissionRequest, info: ResourceInfo, patched: Any, s
 
 
 async def between(obj: Obj, info: ResourceInfo) -> Obj:
-    """Converts the object to another version of its resource. Raises StatusError if a conversion webhook refuses."""
+    """Converts the object to another version of its resource. Raises StatusError if a conversion webhook fails."""
     if obj["apiVersion"] == info.api_version:
         return obj
     if info.custom is None:

@@ -1,4 +1,4 @@
-"""ServiceAccount: each pod runs as an account of its namespace and gets a token mounted, unless it opts out."""
+"""The ServiceAccount plugin: defaults a pod's ServiceAccount and mounts its token, unless the pod opts out."""
 
 from collections.abc import Iterable
 from typing import Any
@@ -100,7 +100,7 @@ class ServiceAccount(Plugin):
 
 
 def token_volume() -> dict[str, Any]:
-    """Written with all default values, since defaulting does not run after admission."""
+    """Returns the projected kube-api-access volume source, fully defaulted: defaulting does not run after admission."""
     namespace = {"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}
     authority = {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}
     return {
@@ -118,7 +118,7 @@ def is_mirror(pod: Obj) -> bool:
 
 
 def check_mirror(request: AdmissionRequest, pod: Obj) -> None:
-    """Refuses mirror pods that refer to API objects: a node could gain the right to read those objects."""
+    """Denies mirror pods that reference API objects, since the node would gain permission to read them."""
     spec = pod.get("spec") or {}
     if spec.get("serviceAccountName"):
         raise refuse(request, "a mirror pod may not reference service accounts")
@@ -139,7 +139,7 @@ def enforces_secrets(account: Obj) -> bool:
 
 
 def limit_secrets(request: AdmissionRequest, account: Obj, containers: Iterable[Obj], spec: Obj) -> None:
-    """Refuses containers, and the volumes and credentials for images in `spec`, with Secrets that the account lacks."""
+    """Denies containers, volumes and imagePullSecrets that use Secrets that the ServiceAccount does not list."""
     found = (one for container in containers for one in references.of_container(container))
     used = {name for kind, name in found if kind == "secrets" and name}
     used |= {volume["secret"].get("secretName") for volume in spec.get("volumes") or () if volume.get("secret")}

@@ -1,9 +1,4 @@
-"""DefaultTolerationSeconds: pods stay on a failing node for five minutes, unless they say otherwise.
-
-ExtendedResourceToleration: nodes with devices are often tainted; a pod that requests such a device gets the matching
-toleration. PodTolerationRestriction: annotations of a namespace give default tolerations for its pods, and a list of
-the tolerations that are allowed. Both are off by default, as in upstream.
-"""
+"""Admission plugins that add or restrict pod tolerations."""
 
 from collections.abc import Iterable, Iterator, Sequence
 from math import inf
@@ -25,6 +20,8 @@ UNREACHABLE = "node.kubernetes.io/unreachable"
 
 
 class DefaultTolerationSeconds(Plugin):
+    """Adds not-ready and unreachable tolerations, for five minutes by default, to pods that have none."""
+
     handles = PODS
 
     def __init__(self, parts: Parts) -> None:
@@ -48,20 +45,25 @@ class DefaultTolerationSeconds(Plugin):
 
 
 class ExtendedResourceToleration(Plugin):
+    """Adds a toleration for each extended resource that a pod requests, as such nodes are often tainted.
+
+    Off by default, as in upstream.
+    """
+
     handles = PODS
     is_default = False
 
     async def mutate(self, request: AdmissionRequest) -> None:
         spec = request.new.setdefault("spec", {})
-        asked = {
+        requested = {
             name
             for container in (*(spec.get("containers") or ()), *(spec.get("initContainers") or ()))
             for name in (container.get("resources") or {}).get("requests") or ()
             if is_extended(name)
         }
         present = spec.get("tolerations") or []
-        known = frozenset(tolerations_of(spec)) if asked else ()
-        wanted = [Toleration(name, "Exists", effect="NoSchedule") for name in sorted(asked)]
+        known = frozenset(tolerations_of(spec)) if requested else ()
+        wanted = [Toleration(name, "Exists", effect="NoSchedule") for name in sorted(requested)]
         if added := [one for one in wanted if one not in known]:
             spec["tolerations"] = [*present, *msgspec.to_builtins(added)]
 
@@ -76,7 +78,7 @@ _Place = tuple[str, str, str, str]
 
 
 class Wider:
-    """Finds a toleration that tolerates all that another one does, and for as long."""
+    """A set of tolerations, indexed to find a superset of a given toleration: same taints, for at least as long."""
 
     def __init__(self, tolerations: Iterable[Toleration]) -> None:
         self._all = frozenset(tolerations)
@@ -86,16 +88,17 @@ class Wider:
             self._longest[place] = max(_seconds(one), self._longest.get(place, -inf))
 
     def covers(self, one: Toleration) -> bool:
-        """Whether one of them is equal or wider.
+        """Returns whether the set has an equal or broader toleration.
 
-        Allowed ones are not validated: a value beside `Exists`, or a time without `NoExecute`, makes no difference.
+        Allow-list entries are not validated: a value with `Exists`, or tolerationSeconds without `NoExecute`, is
+        ignored.
         """
         if one in self._all or self.exceeds(one):
             return True
         return one.operator in ("Equal", "Exists") and self._longest.get(_place(one), -inf) >= _seconds(one)
 
     def exceeds(self, one: Toleration) -> bool:
-        """Whether one of them is wider."""
+        """Returns whether the set has a strictly broader toleration."""
         own, seconds = _place(one), _seconds(one)
         if one.operator in ("Equal", "Exists") and self._longest.get(own, -inf) > seconds:
             return True
@@ -121,12 +124,12 @@ def _wider(one: Toleration) -> Iterator[_Place]:
 
 
 def tolerations_of(holder: Obj) -> list[Toleration]:
-    """Those of a pod's `spec`, or of a RuntimeClass' `scheduling`."""
+    """Returns the tolerations of a pod's `spec` or a RuntimeClass's `scheduling`."""
     return msgspec.convert(holder.get("tolerations") or [], list[Toleration])
 
 
 def merge(tolerations: Iterable[Toleration]) -> list[dict[str, Any]]:
-    """Each once, without those that another one covers; as JSON."""
+    """Returns the tolerations as JSON objects, without duplicates and without any that a broader one covers."""
     listed = dict.fromkeys(tolerations)
     wider = Wider(listed)
     return msgspec.to_builtins([one for one in listed if not wider.exceeds(one)])
@@ -140,7 +143,7 @@ MEMORY_PRESSURE = Toleration("node.kubernetes.io/memory-pressure", "Exists", eff
 
 
 class Configuration(Strict, frozen=True):
-    """What holds in namespaces without an annotation."""
+    """PodTolerationRestriction's cluster-wide settings, for namespaces without the annotations."""
 
     apiVersion: str
     kind: str
@@ -149,6 +152,8 @@ class Configuration(Strict, frozen=True):
 
 
 class PodTolerationRestriction(Plugin):
+    """Applies the default and allowed tolerations from a namespace's annotations. Off by default, as in upstream."""
+
     handles = PODS
     is_default = False
     _default: Sequence[Toleration] = ()

@@ -1,5 +1,6 @@
-"""What is told of calls of webhooks: metrics, and audit annotations, whose keys contain the round and the webhook's
-index. Names are upstream's.
+"""Metrics and audit annotations for admission webhook calls, under upstream's names.
+
+Annotation keys contain the invocation round and the webhook's index.
 """
 
 from typing import Any
@@ -26,13 +27,13 @@ _rejections = Counter(
 failed_open = Counter(f"{_PREFIX}fail_open_count", "Requests let pass unasked", ("name", "type"))
 
 
-def observe(name: str, kind: str, operation: str, seconds: float, code: int, refused: str) -> None:
-    """`refused` names the reason of a refusal; empty if the request may continue."""
-    rejected = "true" if refused else "false"
+def observe(name: str, kind: str, operation: str, seconds: float, code: int, error_type: str) -> None:
+    """Records the metrics of one webhook call. `error_type` is the rejection's error type, or "" if it was admitted."""
+    rejected = "true" if error_type else "false"
     _seconds.observe(seconds, name, kind, operation, rejected)
     _requests.add(name, kind, operation, str(code), rejected)
-    if refused:
-        _rejections.add(name, kind, operation, refused, str(code))
+    if error_type:
+        _rejections.add(name, kind, operation, error_type, str(code))
 
 
 MUTATING, VALIDATING = "mutation.webhook.admission.k8s.io/", "validating.webhook.admission.k8s.io/"
@@ -53,5 +54,5 @@ def note_mutation(request: AdmissionRequest, index: int, hook: Webhook, patch: b
     named: dict[str, Any] = {"configuration": hook.configuration, "webhook": hook.name}
     annotations.setdefault(f"{MUTATING}{place}", orjson.dumps({**named, "mutated": changed}).decode())
     if changed:
-        told = {**named, "patch": orjson.loads(patch), "patchType": "JSONPatch"}
-        annotations.setdefault(f"{PATCH}{place}", orjson.dumps(told).decode())
+        annotation = {**named, "patch": orjson.loads(patch), "patchType": "JSONPatch"}
+        annotations.setdefault(f"{PATCH}{place}", orjson.dumps(annotation).decode())

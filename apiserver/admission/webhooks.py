@@ -24,14 +24,14 @@ log = logging.getLogger(__name__)
 
 
 class CallFailed(Exception):
-    """The webhook gave no verdict; its failurePolicy decides what happens."""
+    """The webhook call failed or its response was invalid; its failurePolicy decides what happens."""
 
     def __init__(self, hook: Webhook, why: str) -> None:
         super().__init__(f'failed calling webhook "{hook.name}": {why}')
 
 
 class Webhooks(Plugin):
-    """Base of the two plugins. If no rule matches, a request costs one dictionary lookup."""
+    """Base of the mutating and validating webhook plugins. If no rule matches, a request costs one dict lookup."""
 
     told_by: ClassVar[tuple[str, str]]
     kind: ClassVar[str]
@@ -45,7 +45,7 @@ class Webhooks(Plugin):
         self._hooks = Hooks(parts.objects, self.told_by[1], parts.catalog)
         self.listeners = self._hooks.listeners
         self._client = parts.webhooks
-        #: As whom it calls webhooks, if a file says so.
+        #: Client credentials for webhooks, if the admission configuration names a kubeconfig.
         self.callers: Callers | None = None
 
     async def _concerns(self, invocation: Invocation, request: AdmissionRequest) -> bool:
@@ -75,23 +75,23 @@ class Webhooks(Plugin):
         if request.dry_run and hook.side_effects not in ("None", "NoneOnDryRun"):
             raise errors.bad_request(f'admission webhook "{hook.name}" does not support dry run')
         try:
-            question = review.review_of(request, invocation, *await seen_as(invocation.info, request))
+            admission_review = review.review_of(request, invocation, *await seen_as(invocation.info, request))
         except (review.BadReview, ValueError) as error:
             raise CallFailed(hook, f"could not create admission objects: {error}") from error
         try:
             target = hook_of(hook.client_config)
-            patience = min(hook.timeout, request.patience)
-            body = await self._client.call(target, question.body, patience, callers=self.callers)
+            timeout = min(hook.timeout, request.patience)
+            body = await self._client.call(target, admission_review.body, timeout, callers=self.callers)
         except WebhookError as error:
             raise CallFailed(hook, f"failed to call webhook: {error}") from error
         try:
-            answer = review.read(question, body, mutating)
+            response = review.read(admission_review, body, mutating)
         except review.BadReview as error:
             raise CallFailed(hook, f"received invalid webhook response: {error}") from error
-        request.warnings.extend(answer.warnings)
-        for key, value in answer.annotations.items():
+        request.warnings.extend(response.warnings)
+        for key, value in response.annotations.items():
             request.annotations.setdefault(f"{hook.name}/{key}", value)
-        return answer
+        return response
 
     async def _ask(
         self,
@@ -100,17 +100,17 @@ class Webhooks(Plugin):
         index: int,
         then: Callable[[review.AdmissionResponse], Awaitable[None]] | None = None,
     ) -> None:
-        """Calls the webhook at `index`; `then` gets an answer that allows the request. Raises StatusError."""
+        """Calls the webhook at `index`; `then` gets a response that allows the request. Raises StatusError."""
         hook = invocation.hook
         started = self._clock.monotonic()
-        code, refused = 200, ""
+        code, error_type = 200, ""
         try:
-            answer = await self._call(invocation, request, then is not None)
-            if not answer.allowed:
-                code, refused = 400, "no_error"
-                raise review.denial(hook.name, answer.result)
+            response = await self._call(invocation, request, then is not None)
+            if not response.allowed:
+                code, error_type = 400, "no_error"
+                raise review.denial(hook.name, response.result)
             if then is not None:
-                await then(answer)
+                await then(response)
         except CallFailed as error:
             code = 500
             if hook.ignore_failures:
@@ -119,15 +119,15 @@ class Webhooks(Plugin):
                 webhook_records.note_failure(request, self.noted_as, index, hook)
                 return
             log.warning("%s; the request is refused", error)
-            refused = "calling_webhook_error"
+            error_type = "calling_webhook_error"
             raise errors.internal(error) from None
         except StatusError as error:
-            code, refused = error.code, refused or "apiserver_internal_error"
+            code, error_type = error.code, error_type or "apiserver_internal_error"
             raise
         finally:
             seconds = self._clock.monotonic() - started
             waited(seconds)
-            webhook_records.observe(hook.name, self.kind, request.operation.value, seconds, code, refused)
+            webhook_records.observe(hook.name, self.kind, request.operation.value, seconds, code, error_type)
 
 
 class MutatingWebhooks(Webhooks):

@@ -1,1 +1,1 @@
-"""API groups that other servers answer, as registered by APIService objects."""
+"""The aggregation layer: API groups served by extension API servers, as registered by APIService objects."""

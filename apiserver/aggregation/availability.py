@@ -27,13 +27,13 @@ log = logging.getLogger(__name__)
 ASK_SECONDS = 30.0
 FIRST_RETRY_SECONDS = 1.0
 ANSWER_SECONDS = 5.0
-#: Requests are spread over several endpoints: the server is available if one of them answers.
+#: Requests are spread over several endpoints: the server is available if one of them responds.
 ATTEMPTS = 5
 AGGREGATOR = User("system:kube-aggregator", ("system:masters",))
 
 
 def available(status: str, reason: str, message: str) -> Obj:
-    """The condition in which an APIService says whether its server can be used."""
+    """Builds the `Available` condition of an APIService."""
     return {"type": "Available", "status": status, "reason": reason, "message": message}
 
 
@@ -41,7 +41,7 @@ PASSED = available("True", "Passed", "all checks passed")
 
 
 def unreachable(backend: AggregatedServer, service: Obj | None, slices: Sequence[Obj]) -> Obj | None:
-    """Why the Service and its endpoints cannot be used; None if the server can be asked. Pure."""
+    """Returns an Available=False condition if the Service or its endpoints are unusable, otherwise None. No I/O."""
     place = f'service/{backend.service} in "{backend.namespace}"'
     if service is None:
         return available("False", "ServiceNotFound", f"{place} is not present")
@@ -65,7 +65,7 @@ def _serves(one: Obj, port_name: str) -> bool:
 
 
 class _Seen(Struct):
-    """The state of the caches when the server was last asked."""
+    """The state of the caches when the server was last probed."""
 
     fingerprint: tuple[object, ...]
     due: float
@@ -73,6 +73,8 @@ class _Seen(Struct):
 
 
 class Availability:
+    """Probes extension API servers and maintains the `Available` condition of their APIServices."""
+
     def __init__(self, objects: Objects, backends: Backends, transport: BackendTransport, clock: Clock) -> None:
         self._objects = objects
         self._backends = backends

@@ -1,7 +1,6 @@
-"""Which group versions other servers answer, and the order of all groups in discovery.
+"""Maps group versions to extension API servers, orders groups for discovery, and registers local APIServices.
 
-Computed when APIService objects change. A request costs one dictionary lookup, and nothing while no APIService names a
-Service.
+Recomputed when APIServices change. A request costs one dictionary lookup, and none while no APIService names a Service.
 """
 
 import asyncio
@@ -23,7 +22,7 @@ from kinds.resources import GROUP_VERSIONS, require
 
 GROUP = "apiregistration.k8s.io"
 APISERVICES = require(f"{GROUP}/v1", "apiservices")
-#: These groups are always answered here: the apiserver decides by the objects in its own store.
+#: These resources are always served locally: the apiserver relies on the objects in its own datastore.
 ALWAYS_LOCAL = frozenset(
     {
         ("", "namespaces"),
@@ -42,7 +41,7 @@ class AggregatedServer(Struct, frozen=True):
     namespace: str
     service: str
     port: int
-    #: PEM; empty to trust the host's authorities.
+    #: The CA bundle as PEM; empty to use the system trust store.
     authority: bytes
     verify: bool
     available: bool
@@ -53,11 +52,13 @@ class AggregatedServer(Struct, frozen=True):
 
     @property
     def path(self) -> str:
-        """The path of the group version's discovery document, which the server must answer."""
+        """The path of the group version's discovery document, which the server must serve."""
         return f"/apis/{self.group}/{self.version}" if self.group else f"/api/{self.version}"
 
 
 class Backends:
+    """An index of the APIServices that are backed by a Service."""
+
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
         self._delegated: dict[tuple[str, str], AggregatedServer] = {}
@@ -70,11 +71,11 @@ class Backends:
         objects.on_change(SLICES, self._place_changed)
 
     def find(self, group: str, version: str) -> AggregatedServer | None:
-        """The server of a group version; None if it is answered here or not served at all."""
+        """Returns the extension API server of a group version, or None if it is served locally or not at all."""
         return self._delegated.get((group, version)) if self._delegated else None
 
     def for_path(self, path: str, group: str, version: str, resource: str) -> AggregatedServer | None:
-        """The server that answers a request, by its path and, for resources, the parts of it."""
+        """Returns the extension API server that handles a request, or None if it is handled locally."""
         if not self._delegated:
             return None
         if not version:
@@ -89,7 +90,7 @@ class Backends:
         return sorted(self._delegated.values(), key=lambda one: one.name)
 
     def turned_local(self) -> list[str]:
-        """Names of APIServices that are answered here, and whose condition does not say so yet."""
+        """Returns the names of local APIServices whose condition does not have the reason `Local` yet."""
         found = []
         for obj in self._objects.list(APISERVICES):
             conditions = (obj.get("status") or {}).get("conditions") or ()
@@ -163,14 +164,14 @@ log = logging.getLogger(__name__)
 
 LABEL = "kube-aggregator.kubernetes.io/automanaged"
 #: Values of the label that marks managed APIServices: built-in ones are repaired when a server starts, those of custom
-#: kinds always.
+#: resources always.
 ON_START, ALWAYS = "onstart", "true"
 UNSTABLE_VERSION_PRIORITY, CUSTOM_VERSION_PRIORITY = 1, 100
 RETRY_SECONDS = 1.0
 
 
 def wanted(catalog: Catalog) -> dict[str, Obj]:
-    """The APIServices there should be, by name. The group of APIServices itself has none."""
+    """Returns the desired APIServices for all local group versions but apiregistration.k8s.io, keyed by name."""
     found = {}
     builtin = {(one.group, one.version): one for one in GROUP_VERSIONS}
     for group, versions in catalog.groups():
@@ -210,6 +211,8 @@ def superfluous(present: Obj, names: set[str], starting: bool) -> bool:
 
 
 class Registration:
+    """Maintains an APIService for every built-in and CRD group version."""
+
     def __init__(self, objects: Objects, catalog: Catalog, clock: Clock) -> None:
         self._objects = objects
         self._catalog = catalog
@@ -219,7 +222,7 @@ class Registration:
         self.complete = asyncio.Event()
 
     async def run(self) -> None:
-        """Runs for ever once the caches are filled: follows the catalog, and reverts changes by others."""
+        """Reconciles the APIServices whenever they or the served resources change. Runs forever after cache sync."""
         self._catalog.on_change(self._changed.set)
         await self._objects.synced(APISERVICES)
         self._objects.on_change(APISERVICES, lambda old, new: self._changed.set())

@@ -1,7 +1,7 @@
-"""What the servers behind APIServices say of themselves: their discovery documents, cached for our own discovery, and
-their OpenAPI documents, read when a client asks for ours, and merged into it.
+"""Fetches the discovery and OpenAPI documents of extension API servers, to merge them into this apiserver's.
 
-A server that does not answer keeps its last known resources, marked `Stale`.
+Discovery is cached; OpenAPI is fetched on demand. An unresponsive server keeps its last known resources, marked
+`Stale`.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ _ACCEPT = {"accept": f"{_FORM.format('v2')},{_FORM.format('v2beta1')},applicatio
 
 
 class RemoteDiscovery:
-    """What our own discovery adds about groups that other servers answer."""
+    """A periodically refreshed cache of the discovery documents of extension API servers."""
 
     def __init__(self, backends: Backends, transport: BackendTransport, clock: Clock) -> None:
         self._backends = backends
@@ -51,13 +51,13 @@ class RemoteDiscovery:
         return self._backends.order(groups)
 
     def version(self, group: str, version: str) -> Obj | None:
-        """An entry of aggregated discovery; None for a version that is answered here."""
+        """Returns a group version's aggregated discovery entry, or None if it is served locally."""
         if self._backends.find(group, version) is None:
             return None
         return self._documents.get((group, version)) or {"version": version, "freshness": STALE}
 
     async def run(self) -> None:
-        """Runs for ever. Each server is read by a task of its own, since it may hang."""
+        """Refreshes the cache forever, with one task per server, since a server may hang."""
         reading: dict[AggregatedServer, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as group:
             while True:
@@ -92,7 +92,7 @@ class RemoteDiscovery:
         return bool(found["freshness"] == CURRENT)
 
     async def _fetch(self, backend: AggregatedServer) -> Obj:
-        """Raises Unreachable, StatusError, or ValueError if the answer is not a discovery document."""
+        """Raises Unreachable, StatusError, or ValueError if the response is not a discovery document."""
         response = await self._transport.get(backend, "/apis", AGGREGATOR, ANSWER_SECONDS, _ACCEPT)
         if response.status_code == 200:
             body = _object(response.content)
@@ -101,7 +101,8 @@ class RemoteDiscovery:
                     for one in group.get("versions") or ():
                         if one.get("version") == backend.version:
                             for resource in one.get("resources") or ():
-                                resource.setdefault("responseKind", _NO_KIND)  # clients refuse what has none
+                                # clients reject entries without it
+                                resource.setdefault("responseKind", _NO_KIND)
                             return {**one, "freshness": CURRENT}
         response = await self._transport.get(backend, backend.path, AGGREGATOR, ANSWER_SECONDS)
         if response.status_code != 200:
@@ -121,7 +122,9 @@ REFERENCE, PARAMETER = "#/definitions/", "#/parameters/"
 
 
 class RemoteOpenApi:
-    """Each document is kept until the APIServices change, or the endpoints behind them; a failure is not kept."""
+    """Caches extension API servers' OpenAPI documents until APIServices or endpoints change. Failures are
+    not cached.
+    """
 
     def __init__(self, backends: Backends, transport: BackendTransport) -> None:
         self._backends = backends
@@ -143,16 +146,18 @@ class RemoteOpenApi:
         return found
 
     async def v3(self, group: str, version: str) -> bytes:
-        """The document of a group version. Empty if its server has none."""
+        """Returns the OpenAPI v3 document of a group version, or b"" if its server has none."""
         backend = self._backends.find(group, version)
         return b"" if backend is None else await self._fetch(backend, f"/openapi/v3{backend.path}")
 
     async def v2(self) -> dict[str, bytes]:
-        """The documents of all servers that answer, by the path of their group version."""
+        """Returns the OpenAPI v2 documents of all responding servers, keyed by group version path."""
         return await self._all("/openapi/v2")
 
     def part(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> Part:
-        """What the `documents` of `v2` add to ours. `known`: hashes of our definitions by name."""
+        """Returns the paths and definitions to merge from the `v2` documents. `known` maps local
+        definitions to hashes.
+        """
         return added(known, ((path, orjson.loads(document)) for path, document in documents.items()))
 
     async def _all(self, path: str) -> dict[str, bytes]:

@@ -1,4 +1,4 @@
-"""Forwards whole requests to other API servers: streams body and answer, watches and upgrades included."""
+"""Proxies requests to extension API servers, streaming both bodies. Supports watches and connection upgrades."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _OPTIONS = [(b"x-content-type-options", b"nosniff")]
 
 class Forwarder:
     def __init__(self, transport: BackendTransport, believed: HeaderNames, reject_redirects: bool = True) -> None:
-        """`believed` headers tell other servers who the user is; those of the client itself are dropped."""
+        """`believed` names the front-proxy identity headers; they are stripped from the client's request."""
         self._transport = transport
         self._reject_redirects = reject_redirects
         self._names = frozenset(name.encode() for name in (*believed.username, *believed.uid, *believed.group))
@@ -100,11 +100,11 @@ MAX_DOCUMENT_BYTES = 32 * 1024 * 1024
 
 
 class Unreachable(Exception):
-    """The server gave no answer; the text says why."""
+    """The extension API server did not respond; the message gives the cause."""
 
 
 def identity(user: User) -> Headers:
-    """The headers that tell who the user is to servers that trust the front proxy's certificate."""
+    """Returns the X-Remote-* headers that identify the user to servers that trust the front-proxy certificate."""
     found = [("X-Remote-User", user.name), *([("X-Remote-Uid", user.uid)] if user.uid else [])]
     found += [("X-Remote-Group", group) for group in user.groups]
     found += [(f"X-Remote-Extra-{escaped(key)}", value) for key, values in user.extra.items() for value in values]
@@ -117,7 +117,7 @@ def escaped(key: str) -> str:
 
 
 class BackendTransport(TlsClients):
-    """One HTTP client for each authority and server name."""
+    """HTTP clients for extension API servers, one per CA bundle and server name."""
 
     def __init__(self, services: ServiceResolver, certificate: str, key: str) -> None:
         """`certificate` and `key` are files, both or none."""
@@ -126,15 +126,15 @@ class BackendTransport(TlsClients):
         super().__init__(self._pair, IDLE_SECONDS)
 
     def resolve(self, backend: AggregatedServer) -> Address:
-        """Raises StatusError."""
+        """Resolves the APIService's Service to an address. Raises StatusError."""
         return self._services.resolve(backend.namespace, backend.service, backend.port)
 
     async def client(self, backend: AggregatedServer) -> httpx.AsyncClient:
-        """For requests with streamed answers. Raises Unreachable if the authority is not valid PEM."""
+        """Returns the HTTP client for streaming requests. Raises `Unreachable` if the CA bundle is not valid PEM."""
         return (await self._to(backend))[1]
 
     async def open(self, backend: AggregatedServer, address: Address) -> BackendStream:
-        """A raw connection, for upgrades. Raises Unreachable."""
+        """Opens a raw TLS connection for an upgrade request. Raises `Unreachable`."""
         context, _ = await self._to(backend)
         try:
             async with asyncio.timeout(DIAL_SECONDS):
@@ -147,7 +147,7 @@ class BackendTransport(TlsClients):
     async def get(
         self, backend: AggregatedServer, path: str, user: User, seconds: float, headers: Mapping[str, str] | None = None
     ) -> httpx.Response:
-        """Reads a whole, small answer. Raises Unreachable, StatusError."""
+        """Sends a GET as `user` and reads the whole, size-limited response. Raises `Unreachable` or StatusError."""
         address = self.resolve(backend)
         client = await self.client(backend)
         url = f"https://{address.authority}{path}"
@@ -164,10 +164,10 @@ class BackendTransport(TlsClients):
 
     async def _to(self, backend: AggregatedServer) -> tuple[ssl.SSLContext, httpx.AsyncClient]:
         def context() -> ssl.SSLContext:
-            made = server_trust.context(backend.authority) if backend.verify else server_trust.unverified()
+            ssl_context = server_trust.context(backend.authority) if backend.verify else server_trust.unverified()
             if self._pair:
-                made.load_cert_chain(*self._pair)
-            return made
+                ssl_context.load_cert_chain(*self._pair)
+            return ssl_context
 
         try:
             return await self._tls((backend.authority, backend.verify, backend.server_name), context)

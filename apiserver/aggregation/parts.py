@@ -1,4 +1,4 @@
-"""Creates and connects the parts of aggregation."""
+"""Wires up the aggregation layer: proxy, discovery, OpenAPI and the APIService controllers."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -35,13 +35,13 @@ class Aggregation:
         self.openapi = RemoteOpenApi(self._backends, self._transport)
 
     def elsewhere(self, exchange: Exchange) -> Callable[[Exchange], Awaitable[None]] | None:
-        """The function that forwards the request to another server, None if it is answered here."""
+        """Returns a handler that proxies the request to an extension API server, or None if it is served locally."""
         target = exchange.target
         backend = self._backends.for_path(exchange.path, target.group, target.version, target.resource)
         return None if backend is None else partial(self._forward, backend)
 
     def start(self, is_first: bool) -> list[asyncio.Task[None]]:
-        """With several workers, only the first one maintains the APIService objects."""
+        """Starts the background tasks. Only the first worker process runs the APIService controllers."""
         running = [spawn(self.discovery.run(), "read the discovery of APIServices")]
         if is_first:
             running.append(spawn(self._registration.run(), "keep our own APIServices"))

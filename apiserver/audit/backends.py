@@ -1,6 +1,6 @@
-"""Where Events go: directly into the log, or into batches that are written or sent in the background.
+"""Audit backends: log file and webhook, with optional batching in the background.
 
-An Event is encoded at once, so that waiting Events keep no request in memory.
+Events are serialized immediately, so buffered events keep no request in memory.
 """
 
 import asyncio
@@ -24,7 +24,7 @@ from component_base.token_buckets import TokenBuckets
 
 log = logging.getLogger(__name__)
 
-#: For a webhook: how long an answer may take, how often a batch is sent, and the factor by which the pause between
+#: For a webhook: how long a response may take, how often a batch is sent, and the factor by which the pause between
 #: tries grows.
 ANSWER_SECONDS, TRIES, PAUSE_FACTOR = 30.0, 5, 1.5
 #: How many batches may be under way: a server that is slow or away for a minute must not cost Events.
@@ -34,7 +34,9 @@ LAST_SECONDS = 5.0
 
 
 class Truncation(Struct, frozen=True):
-    """Upstream's rule: an Event that is too big loses its bodies; if it is still too big, it is dropped."""
+    """Size limits for audit events. As in upstream, an oversized event loses its bodies; if still too big, it is
+    dropped.
+    """
 
     max_event: int
     max_batch: int
@@ -49,7 +51,7 @@ class Truncation(Struct, frozen=True):
 
 
 class LogBackend:
-    """Writes to a file while the request waits. `is_strict`: if an Event cannot be written, its request is refused."""
+    """The blocking audit log backend. With `is_strict`, a request is rejected if its event cannot be written."""
 
     name = "log"
 
@@ -60,7 +62,9 @@ class LogBackend:
         self._tidying: asyncio.Task[None] | None = None
 
     def take(self, event: Obj) -> bool:
-        """False if the Event is lost; the request is then refused if nothing has been done for it yet."""
+        """Writes an audit event. Returns False if it is lost in strict mode, which rejects a request not
+        yet started.
+        """
         data = encoded(event, self._truncation, self.name)
         return (data is not None and self._write([data])) or not self._is_strict
 
@@ -86,7 +90,7 @@ class LogBackend:
 
 
 class BatchOptions(Struct, frozen=True):
-    """`per_second` is the average rate of batches and `burst` how many may go at once; 0 means no limit."""
+    """Audit batching settings. `per_second` and `burst` throttle batches; 0 means no limit."""
 
     buffer: int
     most: int
@@ -161,7 +165,7 @@ class Batches:
         return found
 
     async def close(self) -> None:
-        """Call this when no more Events come: writes those that wait."""
+        """Flushes buffered events and closes the backend. Call it after the last event."""
         if self._running is not None:
             self._running.cancel()
             await asyncio.wait([self._running])
@@ -176,7 +180,7 @@ class Batches:
 
 
 class Webhook:
-    """Sends EventLists to the server that a kubeconfig names; retries a refused batch, then drops it."""
+    """Sends EventLists to the server that a kubeconfig names; retries a rejected batch, then drops it."""
 
     name = "webhook"
 

@@ -1,6 +1,4 @@
-"""The flags alone, which every apiserver has. `options.py`, which acts on them, is imported only if there is a
-policy.
-"""
+"""Declares the `--audit-*` flags. Separate from `options.py`, which is imported only if there is an audit policy."""
 
 from component_base.flags import FlagSet
 

@@ -73,7 +73,7 @@ class RotatedFile:
         return self._fd
 
     def write(self, line: bytes) -> None:
-        """Raises OSError."""
+        """Appends a line, rotating the file first if needed. Raises OSError."""
         self.make_room(len(line))
         if self._is_torn:  # the disk was full in the middle of a line
             line = b"\n" + line
@@ -185,7 +185,7 @@ def _compress(path: Path) -> None:
 
 
 class StandardOutput:
-    """`--audit-log-path=-`."""
+    """Writes the audit log to stdout, for `--audit-log-path=-`."""
 
     full = None
 
@@ -194,7 +194,7 @@ class StandardOutput:
         sys.stdout.buffer.flush()
 
     def tidy(self) -> None:
-        """There is nothing to tidy."""
+        """Does nothing: stdout has no rotated files."""
 
     def close(self) -> None:
         """Leaves standard output open."""

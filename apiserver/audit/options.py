@@ -24,7 +24,10 @@ class Auditing:
 
 
 def build(values: Values, clock: Clock) -> Auditing | None:
-    """None if there is no policy, or no place to write to. Raises ValueError or OSError that name the flag or file."""
+    """Builds the audit policy and backends, or None if either is not configured.
+
+    Raises ValueError or OSError naming the flag or file.
+    """
     path = values["audit-policy-file"]
     for name in ("log", "webhook"):
         if values[f"audit-{name}-version"] != policy.VERSION:

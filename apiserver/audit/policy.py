@@ -1,6 +1,6 @@
 """Audit policies (`audit.k8s.io/v1`): the first rule that matches a request decides how much of it is logged.
 
-A pure function of the user and the request; the answer plays no part.
+A pure function of the user and the request; the response plays no part.
 """
 
 import logging
@@ -22,13 +22,13 @@ Stage = Literal["RequestReceived", "ResponseStarted", "ResponseComplete", "Panic
 
 
 class Level(IntEnum):
-    """Each level includes what the lower ones log."""
+    """An audit level. Each level includes what the lower ones log."""
 
     NONE = 0
     METADATA = 1
     #: Also logs the body of the request.
     REQUEST = 2
-    #: Also logs the body of the answer.
+    #: Also logs the body of the response.
     REQUEST_RESPONSE = 3
 
 
@@ -56,20 +56,20 @@ class GroupResources(Struct, frozen=True):
         if self.resourceNames and not self.resources:
             raise ValueError("using resourceNames requires at least one resource")
 
-    def matches(self, asked: Attributes) -> bool:
-        if (self.group or "") not in ("*", asked.group):
+    def matches(self, attributes: Attributes) -> bool:
+        if (self.group or "") not in ("*", attributes.group):
             return False
         if not self.resources:
             return True
-        if self.resourceNames and asked.name not in self.resourceNames:
+        if self.resourceNames and attributes.name not in self.resourceNames:
             return False
-        whole = f"{asked.resource}/{asked.subresource}" if asked.subresource else asked.resource
-        patterns = {"*", whole, f"{asked.resource}/*", f"*/{asked.subresource}"}
+        whole = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource
+        patterns = {"*", whole, f"{attributes.resource}/*", f"*/{attributes.subresource}"}
         return not patterns.isdisjoint(self.resources)
 
 
 class AuditRule(Struct, frozen=True):
-    """A rule matches if all its non-empty fields match."""
+    """An audit policy rule. It matches a request if all of its non-empty fields match."""
 
     level: Literal["None", "Metadata", "Request", "RequestResponse"]
     users: frozenset[str] | None = None
@@ -85,20 +85,20 @@ class AuditRule(Struct, frozen=True):
         if self.nonResourceURLs and (self.resources or self.namespaces):
             raise ValueError("rules cannot apply to both regular resources and non-resource URLs")
 
-    def matches(self, user: User | None, asked: Attributes) -> bool:
-        """Without a user (authentication failed), rules about users and groups do not match."""
+    def matches(self, user: User | None, attributes: Attributes) -> bool:
+        """Returns whether the rule matches. If authentication failed (`user` is None), user and group rules do not."""
         if self.users and (user is None or user.name not in self.users):
             return False
         if self.userGroups and (user is None or self.userGroups.isdisjoint(user.groups)):
             return False
-        if self.verbs and asked.verb not in self.verbs:
+        if self.verbs and attributes.verb not in self.verbs:
             return False
         if self.namespaces or self.resources:
-            if not asked.resource or (self.namespaces and asked.namespace not in self.namespaces):
+            if not attributes.resource or (self.namespaces and attributes.namespace not in self.namespaces):
                 return False
-            return not self.resources or any(one.matches(asked) for one in self.resources)
+            return not self.resources or any(one.matches(attributes) for one in self.resources)
         if self.nonResourceURLs:
-            return not asked.resource and any(path_covers(spec, asked.path) for spec in self.nonResourceURLs)
+            return not attributes.resource and any(path_covers(spec, attributes.path) for spec in self.nonResourceURLs)
         return True
 
 
@@ -115,9 +115,9 @@ class AuditPolicy(Struct, frozen=True):
     rules: tuple[tuple[AuditRule, AuditDecision], ...]
     otherwise: AuditDecision
 
-    def decide(self, user: User | None, asked: Attributes) -> AuditDecision:
-        """A request that no rule matches is not logged."""
-        return next((decision for rule, decision in self.rules if rule.matches(user, asked)), self.otherwise)
+    def decide(self, user: User | None, attributes: Attributes) -> AuditDecision:
+        """Returns the audit level and omitted stages of the first matching rule. Unmatched requests are not logged."""
+        return next((decision for rule, decision in self.rules if rule.matches(user, attributes)), self.otherwise)
 
 
 def load(text: str) -> AuditPolicy:

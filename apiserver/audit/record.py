@@ -39,7 +39,7 @@ class AuditRecord:
     #: The verb that allowed that, if it is one for constrained impersonation.
     constraint: str = ""
     annotations: dict[str, str] = field(default_factory=dict)
-    #: The answer's Status, without its own kind and version.
+    #: The response's Status, without its own kind and version.
     status: Obj | None = None
     is_answered: bool = False
 
@@ -61,13 +61,13 @@ class AuditRecord:
             self._body = orjson.dumps(_without_managed_fields(obj) if self.decision.omits_managed_fields else obj)
 
     def asked_patch(self, body: bytes) -> None:
-        """Ignores a patch that is not JSON, which would make the log's line invalid JSON."""
+        """Records a patch as the request object. Skips a non-JSON patch, which would corrupt the log line."""
         if self.level >= Level.REQUEST:
             with contextlib.suppress(orjson.JSONDecodeError):
                 self._body = orjson.dumps(orjson.loads(body))
 
     def answered_object(self, body: bytes) -> None:
-        """`body` is the answer's content as JSON."""
+        """Records the JSON response body, if the audit level is RequestResponse."""
         if self.level < Level.REQUEST_RESPONSE:
             return
         if self.decision.omits_managed_fields and b'"managedFields"' in body:
@@ -78,13 +78,13 @@ class AuditRecord:
 
     @property
     def wants_answer(self) -> bool:
-        """Whether the policy asks for the answer's body and it has not been noted yet."""
+        """Whether the audit level includes the response body and it has not been recorded yet."""
         return self.level is Level.REQUEST_RESPONSE and not self._answer
 
     # -- Writing Events
 
     def write(self, stage: str) -> bool:
-        """Returns False if the Event could not be stored."""
+        """Emits the audit event for a stage, unless the policy omits it. Returns False if it could not be stored."""
         if self.level is Level.NONE or stage in self.decision.omitted:
             return True
         return self.take(self._event(stage))
@@ -124,18 +124,18 @@ class AuditRecord:
         return event
 
 
-def _reference(asked: Attributes) -> Obj | None:
-    if not asked.resource:
+def _reference(attributes: Attributes) -> Obj | None:
+    if not attributes.resource:
         return None
     return {
-        "resource": asked.resource,
-        "namespace": asked.namespace,
-        "name": asked.name,
+        "resource": attributes.resource,
+        "namespace": attributes.namespace,
+        "name": attributes.name,
         "uid": "",
-        "apiGroup": asked.group,
-        "apiVersion": asked.version,
+        "apiGroup": attributes.group,
+        "apiVersion": attributes.version,
         "resourceVersion": "",
-        "subresource": asked.subresource,
+        "subresource": attributes.subresource,
     }
 
 
@@ -152,9 +152,9 @@ def head_of(audit_id: str, uri: str, verb: str, headers: Mapping[str, str], peer
 
 
 def source_ips(headers: Mapping[str, str], peer: str | None) -> list[str]:
-    """From the client to the last proxy. Only the last address is certain; clients can invent the others."""
-    told = headers.get("x-forwarded-for", "").split("\n")[0].split(",")
-    found = [address for one in told if (address := _address(one))]
+    """Returns the event's sourceIPs, from the client to the last proxy. All but the last can be forged."""
+    forwarded_for = headers.get("x-forwarded-for", "").split("\n")[0].split(",")
+    found = [address for one in forwarded_for if (address := _address(one))]
     real = _address(headers.get("x-real-ip", "").split("\n")[0])
     if real and real not in found:
         found.append(real)

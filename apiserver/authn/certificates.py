@@ -1,7 +1,7 @@
-"""Client certificates: the common name is the user, the organisations are the groups.
+"""X.509 client certificate authentication: the common name is the user, the organizations are the groups.
 
-A client with an untrusted certificate is refused, unless it also sends a valid token. With a certificate of the front
-proxy's authority, a proxy names its users in headers.
+An untrusted certificate is rejected, unless the client also sends a valid token. A front proxy, with a certificate from
+the request-header CA, names its users in headers.
 """
 
 from msgspec import Struct
@@ -20,7 +20,7 @@ _lifetimes = Durations(
 
 
 class ClientCertificates:
-    """Authenticates users by certificates that an authority in `--client-ca-file` has signed."""
+    """Authenticates users by client certificates signed by a CA in `--client-ca-file`."""
 
     def __init__(self, pool: AuthorityPool) -> None:
         self._pool = pool
@@ -34,10 +34,10 @@ class ClientCertificates:
 
 
 class RequestHeader(Struct, frozen=True):
-    """Verifies the proxy's certificate, then reads its headers.
+    """Authenticates a front proxy by its certificate, then reads the user from its headers.
 
-    There are two. The first of all authenticators takes requests that name a user. The last takes the others, which it
-    can only refuse: ordinary clients are accepted before, and their certificates are not checked twice.
+    The chain has two instances. The first handles requests whose headers name a user. The last handles the rest, which
+    it can only reject: ordinary clients are accepted earlier, so their certificates are not verified twice.
     """
 
     pool: AuthorityPool

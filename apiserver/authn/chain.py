@@ -1,7 +1,7 @@
-"""The order in which credentials are tried, and what happens if one is refused.
+"""The authenticator chain, which tries a request's credentials in order.
 
-A wrong credential refuses the request, even if anonymous requests are allowed: a client with an expired token must
-learn of it, not be told that "system:anonymous" may not do something.
+An invalid credential is rejected even if anonymous requests are allowed: a client with an expired token must learn
+that, rather than be told that "system:anonymous" lacks permission.
 """
 
 import logging
@@ -40,27 +40,30 @@ class TokenIdentity(Struct, frozen=True):
 
 class TokenAuthenticator(Protocol):
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        """None for tokens of other kinds. Raises TokenRefused. Empty `audiences` means the apiserver's own."""
+        """Returns the token's identity, or None if it is another type of token. Raises `TokenRefused` if it is invalid.
+
+        Empty `audiences` means the apiserver's own.
+        """
 
 
 class TokenChain:
-    """Tries each authenticator; the first that accepts the token decides. Refusals count only if none accepts it."""
+    """Tries token authenticators in order until one accepts. Their errors are raised only if none does."""
 
     def __init__(self, members: Sequence[TokenAuthenticator]) -> None:
         self._members = tuple(members)
 
     async def authenticate_token(self, token: str, audiences: Sequence[str]) -> TokenIdentity | None:
-        refusals: list[str] = []
+        failures: list[str] = []
         for member in self._members:
             try:
                 identity = await member.authenticate_token(token, audiences)
             except TokenRefused as refused:
-                refusals += refused.reasons
+                failures += refused.reasons
                 continue
             if identity is not None:
                 return replace(identity, user=with_group(identity.user))
-        if refusals:
-            raise TokenRefused(*refusals)
+        if failures:
+            raise TokenRefused(*failures)
         return None
 
 
@@ -79,7 +82,7 @@ class OwnAudience:
 
 
 class BearerToken:
-    """The token of an `Authorization: Bearer …` header or of a WebSocket subprotocol."""
+    """Authenticates the bearer token in the Authorization header or in a WebSocket subprotocol."""
 
     def __init__(self, tokens: TokenAuthenticator) -> None:
         self._tokens = tokens
@@ -96,7 +99,7 @@ class BearerToken:
 
 @dataclass(eq=False)
 class RequestAuthenticator:
-    """Checks every request. Raises StatusError 401; returns None only if anonymous requests are turned off."""
+    """Authenticates every request, falling back to the anonymous user where allowed. Raises StatusError 401."""
 
     members: Sequence[Authenticator]
     tokens: TokenAuthenticator
@@ -105,19 +108,19 @@ class RequestAuthenticator:
     anonymous_paths: frozenset[str] | None = None
 
     async def authenticate(self, credentials: Credentials) -> User | None:
-        refusals: dict[str, None] = {}
+        failures: dict[str, None] = {}
         for member in self.members:
             try:
                 user = await member.authenticate(credentials)
             except (TokenRefused, CertificateRefused) as refusal:  # a later authenticator may still accept the client
-                refusals[str(refusal)] = None
+                failures[str(refusal)] = None
                 continue
             if user is not None:
                 return with_group(user)
-        if refusals:
-            log.info("Unable to authenticate the request: %s", ", ".join(refusals))
+        if failures:
+            log.info("Unable to authenticate the request: %s", ", ".join(failures))
         is_open = self.anonymous_paths is None or credentials.path in self.anonymous_paths
-        if refusals or not self.anonymous or not is_open:
+        if failures or not self.anonymous or not is_open:
             raise errors.unauthorized()
         return ANONYMOUS
 

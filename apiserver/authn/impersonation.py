@@ -1,8 +1,7 @@
-"""Impersonation: headers `Impersonate-User`, `-Group`, `-Uid`, `-Extra-…` let a user act as another; each needs a
-right.
+"""User impersonation through the headers `Impersonate-User`, `-Group`, `-Uid` and `-Extra-*`.
 
-Either the verb `impersonate`, for everything the other user may do, or the pair `impersonate:MODE` and
-`impersonate-on:MODE:VERB`, for that verb only.
+Each header needs a permission: either the verb `impersonate`, for all that the other user may do, or the pair
+`impersonate:MODE` and `impersonate-on:MODE:VERB`, for that verb only.
 """
 
 from collections.abc import Iterator, Mapping
@@ -30,7 +29,7 @@ NODE_KEYS = "authentication.kubernetes.io/associated-node-keys"
 
 
 def wanted(headers: Mapping[str, str]) -> User | None:
-    """The user whom the headers ask for, before any check; None without them.
+    """Parses the impersonation headers into a user, not yet authorized. Returns None if there are none.
 
     Raises StatusError 400 if groups, uid or extra come without a user.
     """
@@ -47,11 +46,11 @@ def wanted(headers: Mapping[str, str]) -> User | None:
     return User(user, groups, uid, extra)
 
 
-def modes(asker: User, want: User) -> Iterator[str]:
-    """The constrained modes in which one may act as such a user, narrowest first (KEP-5284)."""
+def modes(requester: User, want: User) -> Iterator[str]:
+    """Yields the constrained impersonation modes that could cover the requested user, narrowest first (KEP-5284)."""
     only_name = not (want.groups or want.uid or want.extra)
     if node := node_name(want.name):
-        if only_name and split_username(asker.name) and asker.extra.get(NODE_NAME) == (node,):
+        if only_name and split_username(requester.name) and requester.extra.get(NODE_NAME) == (node,):
             yield ASSOCIATED
         if only_name:
             yield "arbitrary-node"
@@ -68,29 +67,30 @@ def node_name(user: str) -> str:
     return name if name != user and not dns1123_subdomain(name) else ""
 
 
-def questions(asker: User, want: User, mode: str = "") -> list[Attributes]:
-    """Everything that the user must be allowed to impersonate; without `mode`, in the older form of the rights."""
+def questions(requester: User, want: User, mode: str = "") -> list[Attributes]:
+    """Returns the authorization checks that an impersonation must pass; without `mode`, for the legacy verb."""
     verb, group = (f"impersonate:{mode}", AUTHENTICATION_GROUP) if mode else ("impersonate", "")
-    ask = partial(Attributes, asker, verb, version="v1")
+    ask = partial(Attributes, requester, verb, version="v1")
     account, node = split_username(want.name), node_name(want.name) if mode else ""
     if node:
-        asked = [ask(group=group, resource="nodes", name="*" if mode == ASSOCIATED else node)]
+        checks = [ask(group=group, resource="nodes", name="*" if mode == ASSOCIATED else node)]
     elif account is not None:
-        asked = [ask(group=group, resource="serviceaccounts", namespace=account[0], name=account[1])]
+        checks = [ask(group=group, resource="serviceaccounts", namespace=account[0], name=account[1])]
     else:
-        asked = [ask(group=group, resource="users", name=want.name)]
+        checks = [ask(group=group, resource="users", name=want.name)]
     if want.uid:
-        asked.append(ask(group=AUTHENTICATION_GROUP, resource="uids", name=want.uid))
-    asked += [ask(group=group, resource="groups", name=one) for one in want.groups]
+        checks.append(ask(group=AUTHENTICATION_GROUP, resource="uids", name=want.uid))
+    checks += [ask(group=group, resource="groups", name=one) for one in want.groups]
     for key, values in want.extra.items():
         extras = partial(ask, group=AUTHENTICATION_GROUP, resource="userextras", subresource=key)
-        asked += [extras(name=value) for value in values]
-    return asked
+        checks += [extras(name=value) for value in values]
+    return checks
 
 
 async def impersonate(request: Attributes, headers: Mapping[str, str], authorizer: Authorizer) -> tuple[User, str]:
-    """The user as whom the request is carried out: its own without such headers. Then the verb that allowed it, if that
-    is a constrained one. Raises StatusError 400, 403.
+    """Authorizes any impersonation, and returns the effective user and the constrained verb that allowed it, or "".
+
+    Raises StatusError 400 or 403.
     """
     want = wanted(headers)
     if want is None:
@@ -109,18 +109,18 @@ async def impersonate(request: Attributes, headers: Mapping[str, str], authorize
 
 async def _allowed(request: Attributes, want: User, mode: str, authorizer: Authorizer) -> None:
     """Raises StatusError 403."""
-    asker = request.user
+    requester = request.user
     if mode == ASSOCIATED:  # the same right covers all pods of an agent, on whichever node
-        asker = replace(asker, extra={NODE_KEYS: tuple(sorted(asker.extra))})
-    asked = questions(asker, want, mode)
+        requester = replace(requester, extra={NODE_KEYS: tuple(sorted(requester.extra))})
+    checks = questions(requester, want, mode)
     if mode:
-        asked.insert(0, replace(request, user=asker, verb=f"impersonate-on:{mode}:{request.verb}"))
-    for question in asked:
-        verdict, reason = await decided(authorizer, question)
+        checks.insert(0, replace(request, user=requester, verb=f"impersonate-on:{mode}:{request.verb}"))
+    for attributes in checks:
+        verdict, reason = await decided(authorizer, attributes)
         if verdict is not AccessDecision.ALLOW:
-            raise forbidden(question, reason)
+            raise forbidden(attributes, reason)
     if mode and (problem := _never(want)):
-        raise forbidden(asked[0], problem)
+        raise forbidden(checks[0], problem)
 
 
 def _never(want: User) -> str:

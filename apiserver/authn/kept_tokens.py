@@ -1,6 +1,4 @@
-"""Tokens that are kept somewhere: in the file `--token-auth-file`, with lines of `token,user,uid,"group1,group2"`, and
-bootstrap tokens `abcdef.0123456789abcdef`, with which a new node requests its first certificate.
-"""
+"""Authenticators for static tokens, bootstrap tokens and the TokenReview webhook."""
 
 import csv
 import hashlib
@@ -25,7 +23,10 @@ log = logging.getLogger(__name__)
 
 
 class TokenFile:
-    """Stores digests of the tokens, so that the time of a lookup tells nothing about how much of a token is right."""
+    """Authenticates the static tokens in `--token-auth-file`, whose lines are `token,user,uid,"group1,group2"`.
+
+    Only digests are stored, so lookup time does not leak how much of a token is correct.
+    """
 
     def __init__(self, path: str | Path) -> None:
         """Raises FileNotFoundError, or ValueError naming file and line."""
@@ -59,6 +60,8 @@ BASE_GROUP = "system:bootstrappers"
 
 
 class BootstrapTokens:
+    """Authenticates bootstrap tokens (`abcdef.0123456789abcdef`), with which a node requests its first certificate."""
+
     def __init__(self, objects: Objects, clock: Clock) -> None:
         self._objects = objects
         self._clock = clock
@@ -100,7 +103,7 @@ class TokenReviewStatus(Struct, frozen=True):
 
 
 class TokenWebhook:
-    """Caches answers for `seconds`, refusals too."""
+    """Authenticates tokens by sending a TokenReview to a webhook. Caches results, even rejections, for `seconds`."""
 
     def __init__(
         self, client: ReviewClient, version: str, audiences: Sequence[str], clock: Clock, seconds: float
@@ -120,7 +123,8 @@ class TokenWebhook:
                 review = {"apiVersion": f"authentication.k8s.io/{self._version}", "kind": "TokenReview", "spec": spec}
                 status = await self._client.ask(review, TokenReviewStatus)
             except WebhookError as error:
-                raise TokenRefused(str(error)) from None  # not cached: the server may answer the next request
+                # not cached: the server may recover before the next request
+                raise TokenRefused(str(error)) from None
             found = answer_of(status, wanted, self._own)
             self._known.put((token, wanted), found, self._seconds)
         if isinstance(found, TokenRefused):

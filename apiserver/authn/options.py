@@ -63,7 +63,7 @@ def issuers(values: Values, clock: Clock) -> "Issuers | None":
 
 
 def build(values: Values, objects: Objects, clock: Clock, issued: "Issuers | None" = None) -> RequestAuthenticator:
-    """Raises FileNotFoundError or ValueError that name the file which is missing or wrong."""
+    """Builds the authenticator chain from the flags. Raises FileNotFoundError or ValueError naming a bad file."""
     members: list[Authenticator] = []
     if values["requestheader-client-ca-file"]:
         pool = AuthorityPool(values["requestheader-client-ca-file"], clock)
@@ -75,7 +75,8 @@ def build(values: Values, objects: Objects, clock: Clock, issued: "Issuers | Non
     members += [replace(one, is_first=False) for one in members if isinstance(one, RequestHeader)]
     chosen = issued.anonymous if issued is not None else None
     if chosen is None:
-        is_open = "AlwaysAllow" in values["authorization-mode"]  # strangers, and wrong passwords, would get everything
+        # anonymous clients and wrong passwords would get full access
+        is_open = "AlwaysAllow" in values["authorization-mode"]
         return RequestAuthenticator(members, tokens, values["anonymous-auth"] and not is_open)
     paths = frozenset(one.path for one in chosen.conditions) if chosen.conditions else None
     return RequestAuthenticator(members, tokens, chosen.enabled, paths)
@@ -105,7 +106,7 @@ def token_members(
 
 
 def audiences(values: Values) -> tuple[str, ...]:
-    """The audiences of which a token must name one to be valid here."""
+    """Returns the API audiences; a token must name at least one of them."""
     return tuple(values["api-audiences"] or values["service-account-issuer"][:1])
 
 
@@ -116,5 +117,5 @@ def header_names(values: Values) -> HeaderNames:
 
 
 def client_ca_files(values: Values) -> tuple[str, ...]:
-    """The files with the authorities that TLS accepts for client certificates."""
+    """Returns the paths of the CA bundles that TLS accepts for client certificates."""
     return tuple(filter(None, (values["client-ca-file"], values["requestheader-client-ca-file"])))

@@ -1,7 +1,7 @@
 """Caches successful authentications for a few seconds: verifying a signature costs more than the rest of the request.
 
-Refusals are never cached, nor are anonymous users: some paths may be open to them, and others not. As in upstream, a
-revoked token may stay valid for these seconds.
+Failures are never cached, nor is the anonymous user, who may be allowed on some paths only. As in upstream, a revoked
+token may stay valid until its entry expires.
 """
 
 import hashlib
@@ -79,12 +79,12 @@ SUCCESS, ERROR = "success", "error"
 _NAMES = frozenset(("admin", "client", "kube_proxy", "kubelet", "system:serviceaccount:kube-system:default"))
 _users = Counter("authenticated_user_requests", "Requests by the users that upstream tells apart", ("username",))
 verdicts = Counter("authorization_attempts_total", "Requests by whether they were allowed", ("result",))
-#: Duration of authentications that were not answered from the cache.
+#: Duration of authentications that missed the cache.
 _durations = {result: Distribution(BUCKETS) for result in (SUCCESS, ERROR)}
 
 
 def recognised(name: str) -> None:
-    """Counts one request."""
+    """Counts a request in the `authenticated_user_requests` metric."""
     _users.add(name if name in _NAMES else "email_id" if "@" in name else "other")
 
 

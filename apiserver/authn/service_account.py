@@ -54,14 +54,15 @@ def split_username(text: str) -> tuple[str, str] | None:
 
 @dataclass(eq=False)
 class ServiceAccountTokens:
-    """Authenticates both forms. If the cache does not have an object that a token names, the store is asked.
+    """Authenticates bound and legacy ServiceAccount tokens. Referenced objects missing from the cache are read from
+    etcd.
 
-    Without `lookup`, tokens that are kept in Secrets stay valid when their Secret ends.
+    Without `lookup`, legacy tokens stay valid after their Secret is deleted.
     """
 
     verification: Sequence[jwt.VerificationKey]
     issuers: Sequence[str]
-    #: Those that are this API.
+    #: The API audiences.
     audiences: Sequence[str]
     objects: Objects
     clock: Clock
@@ -75,10 +76,10 @@ class ServiceAccountTokens:
             raise TokenRefused("invalid signature")
         claims = parsed.claims
         own = strings(claims.get("aud")) or tuple(self.audiences)
-        asked = tuple(audiences) or tuple(self.audiences)
-        shared = tuple(audience for audience in asked if audience in own)
+        requested = tuple(audiences) or tuple(self.audiences)
+        shared = tuple(audience for audience in requested if audience in own)
         if not shared:
-            raise TokenRefused(f"the token is for the audiences {', '.join(own)}, not for {', '.join(asked)}")
+            raise TokenRefused(f"the token is for the audiences {', '.join(own)}, not for {', '.join(requested)}")
         if claims["iss"] == LEGACY_ISSUER:
             user = await self._kept(token, claims)
         else:
@@ -118,7 +119,7 @@ class ServiceAccountTokens:
         return User(username(namespace, account.name), group_names(namespace), account.uid, extra)
 
     async def _check(self, plural: str, namespace: str, wanted: "Reference") -> None:
-        """Refuses tokens whose account or bound object is gone, or has been replaced by another of its name."""
+        """Rejects tokens whose account or bound object is gone, or has been replaced by another of its name."""
         info = require("v1", plural)
         found = self.objects.get(info, namespace, wanted.name)
         if found is None or found["metadata"].get("uid") != wanted.uid:
@@ -187,7 +188,7 @@ class ServiceAccountTokens:
 
 
 class Reference(Struct, frozen=True):
-    """The name and uid of an object, from a claim."""
+    """The name and UID of an API object, taken from a JWT claim."""
 
     name: str
     uid: str
@@ -200,7 +201,7 @@ def _reference(claim: object) -> Reference | None:
 
 
 def check_times(claims: Mapping[str, Any], now: float, after_end: float = LEEWAY) -> None:
-    """Raises TokenRefused before `nbf`, and so many seconds after `exp`."""
+    """Validates a JWT's validity period: raises `TokenRefused` before `nbf`, or `after_end` seconds past `exp`."""
     begins, ends = claims.get("nbf") or 0, claims.get("exp") or 0
     if not isinstance(begins, int | float) or not isinstance(ends, int | float):
         raise TokenRefused("nbf and exp must be numbers")
@@ -211,7 +212,7 @@ def check_times(claims: Mapping[str, Any], now: float, after_end: float = LEEWAY
 
 
 def strings(value: object) -> tuple[str, ...]:
-    """The values of a claim that may be one text or a list."""
+    """Returns the values of a JWT claim that may be a string or a list of strings."""
     if isinstance(value, str):
         return (value,)
     return tuple(str(item) for item in value) if isinstance(value, list) else ()

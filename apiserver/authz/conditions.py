@@ -53,16 +53,16 @@ class Conditions:
                 raise ValueError(f"{program.text!r} must evaluate to bool but got {program.type}")
 
     def match(self, spec: Obj) -> bool:
-        """Whether all are true for a SubjectAccessReview (v1). If one is false, errors of others do not count.
+        """Returns whether all conditions are true for a v1 SubjectAccessReview spec.
 
-        Raises ValueError.
+        Raises ValueError for an evaluation error, unless another condition is false.
         """
         wrong = []
         budget = Budget(MATCH_CONDITIONS_BUDGET)
         # Absent fields are empty, so that expressions can use them.
         found: dict[str, Any] = {"user": "", "groups": [], "uid": "", "extra": {}, **spec}
-        if (asked := spec.get("resourceAttributes")) is not None:
-            found["resourceAttributes"] = dict.fromkeys(RESOURCE_FIELDS, "") | asked
+        if (attributes := spec.get("resourceAttributes")) is not None:
+            found["resourceAttributes"] = dict.fromkeys(RESOURCE_FIELDS, "") | attributes
         seen = {"request": found}
         for program in self._programs:
             try:

@@ -1,7 +1,6 @@
-"""The file of `--authorization-config` (AuthorizationConfiguration): the authorizers, in the order in which they are
-asked.
+"""The AuthorizationConfiguration of `--authorization-config`: an ordered list of authorizers.
 
-Each part checks itself when it is read, so that errors name its place.
+Each struct validates itself when decoded, so that errors carry its field path.
 """
 
 from pathlib import Path
@@ -38,7 +37,7 @@ class MatchCondition(Strict, frozen=True):
 
 
 class Webhook(Strict, frozen=True, kw_only=True):
-    """Durations are Go's, such as 5m."""
+    """The settings of a webhook authorizer. Durations use Go syntax, such as 5m."""
 
     timeout: str
     authorizedTTL: str = "5m"
@@ -47,7 +46,7 @@ class Webhook(Strict, frozen=True, kw_only=True):
     cacheUnauthorizedRequests: bool = True
     subjectAccessReviewVersion: Literal["v1", "v1beta1"]
     matchConditionSubjectAccessReviewVersion: Literal["", "v1"] = ""
-    #: The meaning of an error: with `NoOpinion`, the next authorizer is asked; `Deny` refuses the request.
+    #: The meaning of an error: with `NoOpinion`, the next authorizer is called; `Deny` rejects the request.
     failurePolicy: Literal["NoOpinion", "Deny"]
     connectionInfo: WebhookConnection
     matchConditions: Annotated[tuple[MatchCondition, ...], Meta(max_length=64)] = ()
@@ -85,5 +84,5 @@ class AuthorizationConfiguration(Strict, frozen=True):
 
 
 def parse(data: bytes) -> AuthorizationConfiguration:
-    """Raises ValueError that names the first error."""
+    """Parses an AuthorizationConfiguration. Raises ValueError for the first error."""
     return config_file.decode(data, KIND, VERSIONS, AuthorizationConfiguration)

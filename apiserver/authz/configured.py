@@ -35,7 +35,7 @@ class ConfiguredAuthorizers:
         return tuple(_webhook(one.webhook, self._clock) if one.webhook else self._built_in[one.type] for one in found)
 
     async def run(self) -> None:
-        """Follows the file."""
+        """Reloads `--authorization-config` whenever it changes. Runs forever."""
         await self._file.run(self.use)
 
     async def use(self, content: bytes) -> None:

@@ -1,4 +1,4 @@
-"""The messages of refused requests; clients match on them."""
+"""Builds the 403 Forbidden message of a denied request; clients match on its wording."""
 
 from apimachinery import errors
 from apimachinery.errors import StatusError
@@ -9,7 +9,7 @@ _HTML = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 
 def forbidden(attributes: Attributes, reason: str = "") -> StatusError:
-    """The answer to a request that no authorizer allowed."""
+    """Returns the 403 error for a request that no authorizer allowed."""
     what = f"path {quote(attributes.path)}"
     if attributes.resource:
         resource = f"{attributes.resource}/{attributes.subresource}" if attributes.subresource else attributes.resource

@@ -1,6 +1,4 @@
-"""`--authorization-mode` and `--authorization-config`: asks the authorizers in order. Members of system:masters are
-always allowed.
-"""
+"""The authorizer chain of `--authorization-mode` or `--authorization-config`, which system:masters bypasses."""
 
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING
@@ -36,16 +34,16 @@ def declare(flags: FlagSet) -> None:
 
 
 class ModeAuthorizer:
-    """The first authorizer that allows or denies decides; the reasons of the others are collected for the refusal.
+    """Calls authorizers in order until one allows or denies, collecting the others' reasons for the 403 message.
 
-    If nobody allows it and one of them has failed, AuthorizationFailed is raised.
+    Raises `AuthorizationFailed` if none decides and one has failed.
     """
 
     def __init__(self, members: Sequence[Authorizer], rbac: RbacIndex | None = None) -> None:
         self.members = tuple(members)
         self.rbac = rbac
         self.configured: ConfiguredAuthorizers | None = None
-        #: Returns why a request is denied before any authorizer is asked, or "".
+        #: Returns why a request is denied before any authorizer is called, or "".
         self.guard: Callable[[Attributes], str] | None = None
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
@@ -92,7 +90,7 @@ class ModeAuthorizer:
 
 
 class Always:
-    """Gives every request the same answer."""
+    """The AlwaysAllow and AlwaysDeny modes: returns the same decision for every request."""
 
     def __init__(self, verdict: AccessDecision) -> None:
         self.verdict = verdict
@@ -102,7 +100,7 @@ class Always:
 
 
 def build(values: Values, objects: Objects, clock: Clock | None = None) -> ModeAuthorizer:
-    """Raises OSError or ValueError for a mode that is unknown or given twice, or a file that cannot be used."""
+    """Builds the authorizer chain. Raises OSError or ValueError for an unknown or repeated mode, or a bad file."""
     clock, index = clock or SystemClock(), RbacIndex(objects)
     makers: dict[str, Callable[[], Authorizer]] = {
         "Node": lambda: NodeAuthorizer(NodeGraph(objects), rules_of("system:node")),

@@ -27,7 +27,7 @@ def node_of(user: User) -> tuple[str, bool]:
 
 
 class NodeAuthorizer:
-    """`rules` are those of the ClusterRole system:node, which are the same for every node."""
+    """Authorizes kubelets. `rules` are the static rules of the ClusterRole system:node, common to all nodes."""
 
     def __init__(self, graph: "NodeGraph", rules: Sequence[AccessRule]) -> None:
         self._graph = graph
@@ -41,29 +41,29 @@ class NodeAuthorizer:
             return AccessDecision.ALLOW, ""
         return AccessDecision.NO_OPINION, f"no relationship found between node '{node}' and this object"
 
-    def _allows(self, node: str, asked: Attributes) -> bool:
-        verb, part, is_own = asked.verb, asked.subresource, asked.name == node
-        match asked.group, asked.resource:
+    def _allows(self, node: str, attributes: Attributes) -> bool:
+        verb, part, is_own = attributes.verb, attributes.subresource, attributes.name == node
+        match attributes.group, attributes.resource:
             case "", "secrets" | "configmaps":
-                return verb in _READS and not part and asked.namespace != "" and self._related(node, asked)
+                return verb in _READS and not part and attributes.namespace != "" and self._related(node, attributes)
             case "", "persistentvolumeclaims" if part == "status":
-                return verb in _CHANGES and self._related(node, asked)
+                return verb in _CHANGES and self._related(node, attributes)
             case (
                 ("", "persistentvolumeclaims" | "persistentvolumes")
                 | ("resource.k8s.io", "resourceclaims")
                 | ("storage.k8s.io", "volumeattachments")
             ):
-                return verb == "get" and not part and self._related(node, asked)
+                return verb == "get" and not part and self._related(node, attributes)
             case "", "serviceaccounts":
-                return (verb, part) in (("get", ""), ("create", "token")) and self._related(node, asked)
+                return (verb, part) in (("get", ""), ("create", "token")) and self._related(node, attributes)
             case "coordination.k8s.io", "leases":
-                return asked.namespace == LEASE_NAMESPACE and _writes_one(verb, is_own)
+                return attributes.namespace == LEASE_NAMESPACE and _writes_one(verb, is_own)
             case "storage.k8s.io", "csinodes":
                 return not part and _writes_one(verb, is_own)
             case "resource.k8s.io", "resourceslices":
                 if verb in ("list", "watch", "deletecollection"):
-                    return not part and selects(asked.field_selector, "spec.nodeName", node)
-                return not part and (verb == "create" or (verb in _WRITES_ONE and self._related(node, asked)))
+                    return not part and selects(attributes.field_selector, "spec.nodeName", node)
+                return not part and (verb == "create" or (verb in _WRITES_ONE and self._related(node, attributes)))
             case "", "nodes":
                 if part:
                     return part == "status" and verb in _CHANGES
@@ -71,17 +71,19 @@ class NodeAuthorizer:
             case "", "pods":
                 if part:
                     return (part == "status" and verb in _CHANGES) or (part, verb) == ("eviction", "create")
-                if verb in ("list", "watch") and selects(asked.field_selector, "spec.nodeName", node):
+                if verb in ("list", "watch") and selects(attributes.field_selector, "spec.nodeName", node):
                     return True
-                return verb in ("create", "delete") or (verb in _READS and self._related(node, asked))
+                return verb in ("create", "delete") or (verb in _READS and self._related(node, attributes))
             case "certificates.k8s.io", "podcertificaterequests":
                 if verb in ("list", "watch"):
-                    return not part and selects(asked.field_selector, "spec.nodeName", node)
-                return not part and (verb == "create" or (verb == "get" and self._related(node, asked)))
-        return any(rule.allows(asked) for rule in self._rules)
+                    return not part and selects(attributes.field_selector, "spec.nodeName", node)
+                return not part and (verb == "create" or (verb == "get" and self._related(node, attributes)))
+        return any(rule.allows(attributes) for rule in self._rules)
 
-    def _related(self, node: str, asked: Attributes) -> bool:
-        return asked.name != "" and self._graph.related(node, asked.resource, asked.namespace, asked.name)
+    def _related(self, node: str, attributes: Attributes) -> bool:
+        return attributes.name != "" and self._graph.related(
+            node, attributes.resource, attributes.namespace, attributes.name
+        )
 
 
 def _writes_one(verb: str, is_own: bool) -> bool:
@@ -107,10 +109,10 @@ _CLAIMS = "persistentvolumeclaims"
 
 
 class NodeGraph:
-    """Which objects a node needs for its pods; volumes and their secrets are found through the claims.
+    """Determines which objects a node needs for its pods. PVs and their Secrets are reached through PVCs.
 
-    It looks at the node's pods when it is asked. Following all pods instead would decode each of them at every start,
-    and twice at every change of its status.
+    The node's pods are inspected on demand. Watching all pods instead would decode each one at every start, and twice
+    on every status change.
     """
 
     def __init__(self, objects: Objects) -> None:

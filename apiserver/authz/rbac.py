@@ -57,7 +57,7 @@ class RbacIndex:
             objects.on_change(rbac_resource(plural), self._binding_changed)
 
     def grants(self, user: User, namespace: str) -> Iterator[Grant]:
-        """Cluster-wide bindings first, as in upstream."""
+        """Yields the bindings that apply to a user in a namespace, ClusterRoleBindings first, as in upstream."""
         for where in ("", namespace) if namespace else ("",):
             by_subject = self._grants.get(where)
             if not by_subject:
@@ -66,7 +66,7 @@ class RbacIndex:
                 yield from by_subject.get(key, {}).values()
 
     def rules_of(self, kind: str, namespace: str, name: str) -> tuple[AccessRule, ...]:
-        """Raises StatusError 404 for a role that does not exist."""
+        """Returns the rules of a Role or ClusterRole. Raises StatusError 404 if it does not exist."""
         if kind == "ClusterRole":
             rules = self._rules.get(("", name))
         else:
@@ -118,7 +118,7 @@ class RbacIndex:
 
 
 class RbacDecision(Struct, frozen=True):
-    """For one kind of request: allowed for every name, or for the listed ones. `problems` explains a refusal."""
+    """A cached RBAC decision: allowed for all resource names or only those in `named`. `problems` explains a denial."""
 
     reason: str
     named: Mapping[str, str]
@@ -126,7 +126,7 @@ class RbacDecision(Struct, frozen=True):
 
 
 class RbacAuthorizer:
-    """Allows a request if a rule does. It never denies, so that the next authorizer is asked.
+    """Allows a request if a rule does. It never denies, so that the next authorizer is called.
 
     Decisions are cached until a role or binding changes, since clients send the same kinds of requests again and again.
     """
@@ -177,7 +177,7 @@ class RbacAuthorizer:
 
 
 def subject_key(subject: Mapping[str, Any], binding_namespace: str) -> SubjectKey | None:
-    """Where a subject's bindings are found; a ServiceAccount counts as the user system:serviceaccount:…."""
+    """Returns the index key of a binding's subject; a ServiceAccount maps to its system:serviceaccount: user name."""
     kind, name = subject.get("kind"), subject.get("name", "")
     if kind in ("User", "Group"):
         return kind, name
@@ -205,6 +205,8 @@ RETRY_SECONDS = 5.0
 
 
 class Aggregator:
+    """Keeps the rules of ClusterRoles with an aggregationRule up to date."""
+
     def __init__(self, objects: Objects, clock: Clock) -> None:
         self._objects = objects
         self._clock = clock
@@ -227,7 +229,7 @@ class Aggregator:
         return (labels, role.get("rules"), rule) if takes_part else ()
 
     async def run(self) -> None:
-        """Runs for ever."""
+        """Re-aggregates whenever a relevant ClusterRole changes. Runs forever."""
         while True:
             await self._changed.wait()
             await self._clock.sleep(SETTLE_SECONDS)
@@ -264,9 +266,9 @@ class Aggregator:
 
 
 def gathered(role: Obj, roles: Sequence[Obj]) -> list[Obj]:
-    """The rules of all roles that `role` selects, for each selector sorted by the roles' names, without duplicates.
+    """Returns the deduplicated rules of all ClusterRoles that `role` selects, ordered by selector, then role name.
 
-    Those of aggregated roles are gathered anew: roles that select each other would pass the stored ones round for ever.
+    Nested aggregated roles are recomputed: otherwise roles that select each other would keep stale rules forever.
     """
     unseen = {one["metadata"]["name"]: one for one in roles if one["metadata"]["name"] != role["metadata"]["name"]}
 

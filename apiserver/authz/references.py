@@ -1,4 +1,7 @@
-"""Which secrets, config maps, claims and accounts a pod or a volume refers to; its node may read them."""
+"""Finds the Secrets, ConfigMaps, PVCs, ResourceClaims and ServiceAccounts that a pod or PV references.
+
+The node authorizer lets the pod's node read them.
+"""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -28,7 +31,10 @@ _VOLUME_SECRETS["csi"] = ("nodePublishSecretRef", "nodeStageSecretRef", "nodeExp
 
 
 def of_pod(pod: Mapping[str, Any]) -> set[Reference]:
-    """Empty for mirror pods: a node must not gain rights through a pod that it has created itself."""
+    """Returns the objects that a pod references, as (resource, namespace, name).
+
+    Empty for mirror pods: a node must not gain permissions through a pod that it created itself.
+    """
     metadata, spec = pod["metadata"], pod.get("spec") or {}
     if MIRROR in (metadata.get("annotations") or {}):
         return set()
@@ -86,7 +92,7 @@ def _of_volume(pod_name: str, volume: Mapping[str, Any]) -> Iterator[tuple[str, 
 
 
 def of_volume(volume: Mapping[str, Any]) -> tuple[tuple[str, str] | None, set[tuple[str, str]]]:
-    """The claim (namespace, name) to which a PersistentVolume is bound, and the secrets a node needs to mount it."""
+    """Returns the (namespace, name) of a PersistentVolume's PVC, and of the Secrets needed to mount it."""
     spec = volume.get("spec") or {}
     claim = spec.get("claimRef")
     if not claim:

@@ -1,4 +1,4 @@
-"""Asks another server whether a user has a right (SubjectAccessReview)."""
+"""The webhook authorizer, which sends a SubjectAccessReview to an external server."""
 
 import logging
 from dataclasses import dataclass
@@ -30,9 +30,9 @@ class AccessReviewStatus(Struct):
 
 @dataclass(eq=False)
 class WebhookAuthorizer:
-    """Caches decisions: for `allowed_seconds` if they allow the request, otherwise for `refused_seconds`.
+    """Authorizes through a webhook, caching approvals for `allowed_seconds` and the rest for `refused_seconds`.
 
-    `on_error` is the verdict if the webhook fails. With `conditions`, it is only asked about requests that match them.
+    `on_error` is the decision if the webhook fails. With `conditions`, it is called only for matching requests.
     """
 
     client: ReviewClient
@@ -47,7 +47,9 @@ class WebhookAuthorizer:
         self._known: Remembered[AccessReviewStatus] = Remembered(self.clock)
 
     async def authorize(self, attributes: Attributes) -> tuple[AccessDecision, str]:
-        """Raises AuthorizationFailed."""
+        """Returns the webhook's decision and reason. Raises `AuthorizationFailed` if the webhook or a
+        condition fails.
+        """
         spec = spec_of(attributes)
         if self.conditions is not None:
             try:
@@ -91,7 +93,7 @@ def spec_of(attributes: Attributes) -> Obj:
 
 
 def _fields(text: str) -> list[Obj]:
-    """A selector that cannot be read is left out, which makes the question broader."""
+    """A selector that cannot be read is left out, which makes the authorization check broader."""
     try:
         parsed = selectors.parse_fields(text).requirements
     except ValueError:

@@ -1,5 +1,5 @@
-"""The dashboard at `/ui/`: files for browsers, and a session for users who log in with a token.
+"""The web dashboard at `/ui/`: static files, and sessions for users who log in with a token.
 
-The page uses the ordinary API with its user's own rights. Nothing here knows what the page shows, and nothing runs
-while nobody uses it. Begin with `front.py`; the page itself begins with `page/main.js`.
+The page calls the ordinary API with the user's own permissions. Nothing here knows what it displays, and nothing runs
+while it is unused. Start with `front.py`; the page's entry point is `page/main.js`.
 """

@@ -1,8 +1,6 @@
-"""Requests of browsers, before they reach the apiserver: `/ui/` answers with the page, `/ui/session` logs in and out.
+"""Routes dashboard requests: `/ui/` serves the page, `/ui/session` logs in and out, `/ui/cluster/…` is the API.
 
-`/ui/cluster/…` is the API for whoever has logged in.
-
-The page also answers where people look for a dashboard under `kubectl proxy`: at the Service `kubernetes-dashboard`.
+The page is also served at the `kubernetes-dashboard` Service's proxy path, where `kubectl proxy` users expect it.
 """
 
 from __future__ import annotations
@@ -43,7 +41,7 @@ _PLAIN = "application/json"
 
 
 class Front:
-    """`app` is the apiserver, which authorises every API request by its token."""
+    """ASGI middleware that serves the dashboard. `app` is the apiserver, which authorizes each API request by token."""
 
     def __init__(self, app: App) -> None:
         self._app = app
@@ -82,7 +80,7 @@ class Front:
 
 
 def page(method: str, rest: str, headers: Mapping[str, str]) -> PageResponse:
-    """`rest` is what follows the address of the dashboard, with its slash."""
+    """Returns the response for a dashboard URL. `rest` is the path below the dashboard's root, with its slash."""
     if method not in ("GET", "HEAD"):
         return _refused(errors.method_not_allowed())
     if not rest:  # relative links lead to the right place only from an address that ends in a slash
@@ -108,8 +106,8 @@ async def _session(scope: Scope, receive: Receive) -> PageResponse:
     except TimeoutError:
         return _refused(errors.bad_request(f"the body did not end within {BODY_SECONDS:g} s"))
     try:
-        asked = orjson.loads(body)
-        token = asked.get("token") if isinstance(asked, dict) else None
+        payload = orjson.loads(body)
+        token = payload.get("token") if isinstance(payload, dict) else None
         key, sealed = begin(token if isinstance(token, str) else "")
     except ValueError as error:
         return _refused(errors.bad_request(str(error)))
@@ -118,7 +116,7 @@ async def _session(scope: Scope, receive: Receive) -> PageResponse:
 
 
 def at_service(relay: Connector, objects: Objects) -> Connector:
-    """Answers for the Service under which people look for the dashboard, unless the cluster has one."""
+    """Wraps the Service proxy to serve the dashboard as `kubernetes-dashboard`, unless that Service really exists."""
     services = resources.require("v1", "services")
 
     async def connect(call: Call, scope: Scope, receive: Receive, send: Send) -> None:
@@ -168,7 +166,10 @@ Header = tuple[bytes, bytes]
 
 
 def begin(token: str) -> tuple[str, str]:
-    """The page's key and the cookie's value. Raises ValueError for what cannot be a token."""
+    """Encrypts a bearer token, and returns the key for the page and the session cookie's value.
+
+    Raises ValueError if the token is malformed or too long.
+    """
     if not token or not token.isascii() or not token.isprintable() or " " in token:
         raise ValueError("That is no token: it must be one word, as `skiffctl create token NAME` prints it.")
     if len(token) > MAX_TOKEN_BYTES:
@@ -194,7 +195,7 @@ def token_of(headers: Mapping[str, str]) -> str:
 
 
 def with_token(headers: Iterable[Header], token: str) -> list[Header]:
-    """The request's headers as a client with the token itself would send them."""
+    """Returns the headers with the browser's credentials replaced by a bearer token."""
     return [*without(headers, _CREDENTIALS, (), KEY_PROTOCOL), (b"authorization", b"Bearer " + token.encode())]
 
 
@@ -217,9 +218,9 @@ _TYPES = {
     ".txt": "text/plain; charset=utf-8",
     ".json": "application/json",
 }
-#: All that the page needs to begin, by name: one answer is less often lost than forty.
+#: The files that the page needs to start, by name: one response is less likely to be lost than forty.
 BUNDLE = "bundle.json"
-#: What the page may do: load files with this answer's nonce, and connect to its own server.
+#: What the page may do: load files with this response's nonce, and connect to its own server.
 _POLICY = (
     "default-src 'none'; script-src 'nonce-{nonce}'; style-src 'nonce-{nonce}'; img-src 'self' data:; "
     "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -240,9 +241,9 @@ class _File(Struct, frozen=True):
 
 
 def answer(name: str, headers: Mapping[str, str], nonce: str) -> PageResponse:
-    """`name` is what follows the page's own address, "" for the page itself; `headers` have lower-case names.
+    """Serves a static file; an empty `name` is the index page. `headers` have lower-case names.
 
-    Use each `nonce` once: only scripts and styles that carry it are run.
+    `nonce` is the Content-Security-Policy nonce that scripts and styles must carry. Never reuse it.
     """
     name = name or INDEX
     parts = _bundled() if name == BUNDLE else [name] if name in _names() else []

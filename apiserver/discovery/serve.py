@@ -1,4 +1,4 @@
-"""Answers `/api`, `/apis` and the paths of groups and versions, in the form that the Accept header prefers."""
+"""Serves `/api`, `/apis` and the group and version documents, in the format that the Accept header prefers."""
 
 import hashlib
 from typing import Protocol
@@ -16,7 +16,7 @@ _AGGREGATED = "apidiscovery.k8s.io"
 
 
 class Discovery:
-    """Encodes each document once, and again when the catalog has changed."""
+    """The discovery handler. Each encoded document is cached until the served resources change."""
 
     def __init__(self, catalog: Catalog, server_address: str, others: "Others | None" = None) -> None:
         self._catalog = catalog
@@ -26,7 +26,7 @@ class Discovery:
         self._generation = (-1, -1)
 
     async def __call__(self, exchange: Exchange) -> bool:
-        """Answers the request if its path is one of discovery's; returns whether it was."""
+        """Serves the request if its path is one of discovery's; returns whether it was."""
         path = exchange.path.rstrip("/")
         parts = path.strip("/").split("/")
         if parts[0] not in ("api", "apis") or len(parts) > (2 if parts[0] == "api" else 3):
@@ -53,7 +53,7 @@ class Discovery:
         return True
 
     def groups(self) -> "Groups":
-        """In discovery's order, with those of other servers."""
+        """Returns all API groups with their versions in discovery order, including aggregated APIs."""
         served = self._catalog.groups()
         return self._others.order(served) if self._others else served
 
@@ -104,17 +104,17 @@ Groups = list[tuple[str, list[str]]]
 
 
 class Others(Protocol):
-    """The group versions that other servers answer."""
+    """The discovery data of extension API servers."""
 
     @property
     def generation(self) -> int:
-        """Grows with every change."""
+        """A counter that increases whenever the discovery data changes."""
 
     def order(self, groups: Groups) -> Groups:
         """All groups in the order of discovery, those of other servers included."""
 
     def version(self, group: str, version: str) -> Obj | None:
-        """An entry of aggregated discovery; None for a version that is answered here."""
+        """Returns a group version's aggregated discovery entry, or None if it is served locally."""
 
 
 def _group(name: str, versions: list[str]) -> Obj:
@@ -123,7 +123,7 @@ def _group(name: str, versions: list[str]) -> Obj:
 
 
 def resource_list(catalog: Catalog, name: str, version: str) -> Obj | None:
-    """None for a group version that is not served."""
+    """Returns the APIResourceList of a group version, or None if it is not served."""
     if not catalog.has_group_version(name, version):
         return None
     resources: list[Obj] = []
@@ -162,7 +162,7 @@ def _subresource(info: ResourceInfo, one: SubresourceInfo) -> Obj:
 
 
 def aggregated(catalog: Catalog, served: Groups, others: Others | None, legacy: bool, version: str) -> Obj:
-    """All groups (or the core one) with their resources: one request instead of one per group version."""
+    """Builds the aggregated discovery document: all groups (with `legacy`, the core group) and their resources."""
     items = []
     for name, versions in served:
         if bool(name) is legacy:
@@ -181,8 +181,8 @@ def aggregated(catalog: Catalog, served: Groups, others: Others | None, legacy: 
 def _version(catalog: Catalog, name: str, version: str) -> Obj:
     """For built-in resources, group and version are empty if they equal those of the list."""
     listed = resource_list(catalog, name, version) or {}
-    told = ("", "") if catalog.is_builtin_version(name, version) else (name, version)
-    return {**from_legacy(*told, listed), "version": version}
+    group_version = ("", "") if catalog.is_builtin_version(name, version) else (name, version)
+    return {**from_legacy(*group_version, listed), "version": version}
 
 
 def from_legacy(group: str, version: str, resource_list: Obj) -> Obj:

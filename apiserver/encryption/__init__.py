@@ -1,6 +1,6 @@
-"""Encryption at rest: `--encryption-provider-config`, with upstream's file and upstream's stored form.
+"""Encryption at rest (`--encryption-provider-config`), with upstream's configuration and storage formats.
 
-`store` is a client of the store that encrypts values before it writes them, and decrypts them after it has read them.
-`configuration` reads the file, `providers` chooses the key, `ciphers` has the formats, and `keeper` asks key management
-plugins and follows changes of the file.
+`store.py` is an etcd client that encrypts on write and decrypts on read. `configuration.py` parses the file,
+`providers.py` selects the key, `ciphers.py` implements the formats, and `keeper.py` calls KMS plugins and reloads the
+file.
 """

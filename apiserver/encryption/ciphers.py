@@ -1,7 +1,7 @@
 """The ciphers of stored values, in upstream's formats. Pure except for random nonces.
 
-`place` is the value's key in the store. AES-GCM authenticates it, so that the encrypted value of one object cannot be
-copied to another. The errors are upstream's.
+`place` is the value's key in etcd. AES-GCM authenticates it, so that the encrypted value of one object cannot be copied
+to another. The errors are upstream's.
 """
 
 import hashlib
@@ -22,25 +22,25 @@ from google.protobuf.message import DecodeError
 from apimachinery import names
 from skiff_pb.kms import service_pb2 as pb
 
-#: How encrypted values begin in the store.
+#: How encrypted values begin in etcd.
 ENCRYPTED = b"k8s:enc:"
 _GCM_NONCE, _BLOCK, _BOX_NONCE, _BOX_TAG, _INFO = 12, 16, 24, 16, 32
 _TOO_SHORT = "the stored data was shorter than the required size"
 
 
 class Unreadable(Exception):
-    """A stored value cannot be decrypted; the text says why."""
+    """A value cannot be encrypted, decrypted or decoded; the message gives the cause."""
 
 
 class Cipher(Protocol):
     def seal(self, plain: bytes, place: bytes) -> bytes: ...
 
     def open(self, sealed: bytes, place: bytes) -> bytes:
-        """Raises Unreadable."""
+        """Decrypts a stored value. Raises `Unreadable` on failure."""
 
 
 class AesGcm:
-    """nonce, then ciphertext with its tag."""
+    """The `aesgcm` cipher. Format: nonce, then ciphertext with its tag."""
 
     def __init__(self, key: bytes) -> None:
         self._cipher = AESGCM(key)
@@ -59,7 +59,7 @@ class AesGcm:
 
 
 class AesCbc:
-    """Initialisation vector, then blocks padded as in PKCS #7; not authenticated."""
+    """The `aescbc` cipher, which is not authenticated. Format: IV, then blocks with PKCS #7 padding."""
 
     def __init__(self, key: bytes) -> None:
         self._algorithm = algorithms.AES(key)
@@ -83,7 +83,7 @@ class AesCbc:
 
 
 class SecretBox:
-    """XSalsa20 and Poly1305, as NaCl joins them: nonce, then the box."""
+    """The `secretbox` cipher: NaCl's XSalsa20 with Poly1305. Format: nonce, then the box."""
 
     def __init__(self, key: bytes) -> None:
         from nacl import secret  # loads libsodium, which other configurations do not need
@@ -133,7 +133,7 @@ _SEEDED = pb.HKDF_SHA256_XNONCE_AES_GCM_SEED
 
 
 class Wrapped(msgspec.Struct, frozen=True):
-    """A key as the plugin has encrypted it."""
+    """A data encryption key (DEK) or DEK seed, as encrypted by the KMS plugin."""
 
     source: bytes
     key_id: str
@@ -142,7 +142,7 @@ class Wrapped(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, source: bytes, key_id: str, annotations: Mapping[str, bytes], is_seed: bool = True) -> "Wrapped":
-        """Raises Unreadable if a part is missing or too large."""
+        """Validates the fields and builds an encrypted DEK. Raises `Unreadable` if one is missing or too large."""
         if not 0 < len(source) <= _MOST_WRAPPED:
             raise Unreadable(f"encrypted DEK source has {len(source)} bytes, and not 1 to {_MOST_WRAPPED}")
         if problem := key_id_problem(key_id):
@@ -156,7 +156,7 @@ class Wrapped(msgspec.Struct, frozen=True):
 
 
 class Locked(Exception):
-    """A value needs a key that the plugin must unwrap first."""
+    """A value's data encryption key is not cached; the KMS plugin must decrypt it first."""
 
     def __init__(self, provider: "Envelopes", wrapped: Wrapped) -> None:
         super().__init__(provider.name)
@@ -165,6 +165,8 @@ class Locked(Exception):
 
 
 class Envelopes:
+    """The KMS v2 envelope encryption provider, with its cache of decrypted data encryption keys (DEKs)."""
+
     def __init__(self, name: str) -> None:
         self.name = name
         self.prefix = b"%bkms:v2:%b:" % (ENCRYPTED, name.encode())
@@ -176,14 +178,14 @@ class Envelopes:
         self._known: dict[Wrapped, Cipher] = {}
 
     def learn(self, wrapped: Wrapped, key: bytes) -> Cipher:
-        """Keeps an unwrapped key for reading."""
+        """Caches a decrypted DEK and returns its cipher."""
         if len(self._known) >= _MOST_KNOWN:
             del self._known[next(iter(self._known))]
         cipher = self._known[wrapped] = SeededAesGcm(key) if wrapped.is_seed else AesGcm(key)
         return cipher
 
     def use(self, wrapped: Wrapped, seed: bytes) -> None:
-        """From now on new values are encrypted with this key."""
+        """Sets the DEK seed with which new values are encrypted."""
         self._cipher, self.current = self.learn(wrapped, seed), wrapped
 
     def seal(self, plain: bytes, place: bytes) -> bytes:
@@ -202,7 +204,7 @@ class Envelopes:
         return found.SerializeToString()
 
     def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
-        """Raises Locked if the key is not known yet."""
+        """Decrypts a value, and returns it with whether its key is stale. Raises `Locked` if its DEK is not cached."""
         try:
             found = pb.EncryptedObject.FromString(sealed)
         except DecodeError as error:
@@ -228,5 +230,5 @@ def key_id_problem(key_id: str) -> str:
 
 
 def hashed(key_id: str) -> str:
-    """How logs and metrics name a key."""
+    """Returns the SHA-256 hash of a KMS key ID, for logs and metrics."""
     return f"sha256:{hashlib.sha256(key_id.encode()).hexdigest()}" if key_id else ""

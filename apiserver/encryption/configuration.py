@@ -30,7 +30,7 @@ class Key(Strict, frozen=True):
 
 
 class Keys(Strict, frozen=True):
-    """Those of AES."""
+    """The keys of an `aesgcm` or `aescbc` provider."""
 
     sizes: ClassVar[tuple[int, ...]] = (16, 24, 32)
     keys: Annotated[tuple[Key, ...], Meta(min_length=1)]
@@ -79,7 +79,7 @@ class ProviderConfiguration(Strict, frozen=True):
 
 
 class Resources(Strict, frozen=True):
-    """Forms of `resources`: `secrets`, `deployments.apps`, `*.apps`, `*.` (the core group), `*.*`."""
+    """A set of resources and their providers. Forms: `secrets`, `deployments.apps`, `*.apps`, `*.` (core), `*.*`."""
 
     resources: Annotated[tuple[str, ...], Meta(min_length=1)]
     #: The first one encrypts; all decrypt.
@@ -120,11 +120,11 @@ class EncryptionConfiguration(Strict, frozen=True):
 
 
 def parse(data: bytes) -> EncryptionConfiguration:
-    """Raises ValueError that names the first error."""
+    """Parses an EncryptionConfiguration. Raises ValueError for the first error."""
     return config_file.decode(data, "EncryptionConfiguration", ("v1",), EncryptionConfiguration)
 
 
 def split(resource: str) -> tuple[str, str]:
-    """(group, plural) of `deployments.apps`."""
+    """Splits a resource such as `deployments.apps` into (group, plural)."""
     plural, _, group = resource.partition(".")
     return group, plural

@@ -1,4 +1,4 @@
-"""Holds the keys in use, and follows changes of the file that names them."""
+"""Holds the active encryption providers, reloads their configuration file, and calls KMS v2 plugins."""
 
 import asyncio
 import contextlib
@@ -31,7 +31,7 @@ def declare(flags: FlagSet) -> None:
 
 
 class Encryption:
-    """Without the flag nothing is encrypted and nothing runs."""
+    """The active encryption-at-rest configuration. Does nothing without `--encryption-provider-config`."""
 
     def __init__(self, values: Values, clock: Clock) -> None:
         """Raises OSError, or ValueError that names the flag."""
@@ -60,15 +60,15 @@ class Encryption:
 
     @property
     def is_checked(self) -> bool:
-        """Whether there is a health check."""
+        """Whether the `kms-providers` health check is registered."""
         return self._reloads or bool(self._plugins)
 
     async def check(self) -> str:
-        """What is wrong with the plugins; "" if nothing."""
+        """Returns the KMS plugins' health errors, or "" if all are healthy."""
         return ", ".join([problem for plugin in self._plugins if (problem := await plugin.problem())])
 
     async def prepare(self) -> None:
-        """Returns when each plugin has been asked once: before the store is read, so that their keys are known."""
+        """Starts polling the KMS plugins and awaits their first status, so keys are known before etcd is read."""
         self._follow()
         await self.check()
 
@@ -76,7 +76,7 @@ class Encryption:
         self._tasks = [spawn(plugin.run(), f"ask {plugin.envelopes.name}") for plugin in self._plugins]
 
     async def run(self) -> None:
-        """Follows the file, if the flag for automatic reload is set."""
+        """Reloads the configuration whenever it changes, if automatic reload is enabled."""
         if self._file is not None and self._reloads:
             await self._file.run(self.use)
 
@@ -114,11 +114,11 @@ async def _close(plugins: "list[Plugin]") -> None:
 
 log = logging.getLogger(__name__)
 
-#: How often the plugin is asked while it is well, and while it is not.
+#: Status polling intervals for a healthy and an unhealthy plugin.
 WELL_SECONDS, ILL_SECONDS = 60.0, 10.0
-#: How long health checks repeat the last answer.
+#: How long a health check result is cached.
 _FRESH_WELL_SECONDS, _FRESH_ILL_SECONDS = 20.0, 3.0
-#: After the plugin was last well, new values are still encrypted for this long.
+#: Writes are still encrypted for this long after the plugin was last healthy.
 WRITE_SECONDS = 180.0
 SEED_BYTES = 32
 _MOST_REFUSED = 1000
@@ -127,7 +127,7 @@ _SERVICE = pb.DESCRIPTOR.services_by_name["KeyManagementService"]
 
 
 class Plugin:
-    """`on_key` is called when the plugin is well again: what could not be read before may be readable now."""
+    """A client of one KMS v2 plugin. `on_key` is called when it recovers, as values may have become readable."""
 
     def __init__(self, chosen: Kms, clock: Clock, on_key: Callable[[], None]) -> None:
         self.envelopes = Envelopes(chosen.name)
@@ -141,11 +141,11 @@ class Plugin:
         self._problem: str | None = None
         self._asking = asyncio.Lock()
         #: Keys that could not be unwrapped, until when, and why. Thousands of values may share one, and each would wait
-        #: for a plugin that does not answer.
+        #: for a plugin that does not respond.
         self._refused: dict[Wrapped, tuple[float, str]] = {}
 
     async def problem(self) -> str:
-        """ "" if the plugin is well. A recent answer is repeated."""
+        """Returns the KMS plugin's health error, or "" if it is healthy. The result is cached briefly."""
         async with self._asking:
             age = self._clock.monotonic() - self._asked
             fresh = _FRESH_ILL_SECONDS if self._problem else _FRESH_WELL_SECONDS
@@ -159,7 +159,7 @@ class Plugin:
             return self._problem
 
     async def run(self) -> None:
-        """Runs for ever: notices when the plugin changes its key."""
+        """Polls the KMS plugin's status forever, to detect key rotation."""
         while True:
             problem = await self.problem()
             if problem:
@@ -196,16 +196,16 @@ class Plugin:
         if current is not None and current.key_id == key_id:
             return
         seed = os.urandom(SEED_BYTES)
-        made: pb.EncryptResponse = await self._call("Encrypt", pb.EncryptRequest(plaintext=seed, uid=uuid4()))
-        wrapped = Wrapped.of(made.ciphertext, made.key_id, made.annotations)
+        response: pb.EncryptResponse = await self._call("Encrypt", pb.EncryptRequest(plaintext=seed, uid=uuid4()))
+        wrapped = Wrapped.of(response.ciphertext, response.key_id, response.annotations)
         if wrapped.key_id != key_id:
             raise Unreadable(
-                f'its status names the key "{hashed(key_id)}", and it encrypts with "{hashed(made.key_id)}"'
+                f'its status names the key "{hashed(key_id)}", and it encrypts with "{hashed(response.key_id)}"'
             )
         self.envelopes.use(wrapped, seed)
 
     async def unwrap(self, wrapped: Wrapped) -> None:
-        """Afterwards `envelopes` knows the key. Raises Unreadable."""
+        """Has the KMS plugin decrypt a DEK, and caches it in `envelopes`. Raises `Unreadable`."""
         until, why = self._refused.get(wrapped, (0.0, ""))
         if self._clock.monotonic() < until:
             raise Unreadable(why)

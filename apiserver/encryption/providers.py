@@ -13,20 +13,22 @@ _ENCRYPTED_ALREADY = "identity transformer tried to read encrypted data"
 
 
 class EncryptionProvider(Protocol):
-    """`prefix` marks the values that this provider has encrypted; `seal` and `open` handle only what follows it."""
+    """An encryption-at-rest provider. `prefix` marks its stored values; `seal` and `open` handle what follows it."""
 
     @property
     def prefix(self) -> bytes: ...
 
     def seal(self, plain: bytes, place: bytes) -> bytes:
-        """Raises Unreadable if there is no valid key."""
+        """Encrypts a value. Raises `Unreadable` if there is no valid key."""
 
     def open(self, sealed: bytes, place: bytes) -> tuple[bytes, bool]:
-        """The value, and whether a newer key should encrypt it. Raises Unreadable."""
+        """Decrypts a value, and returns it with whether it should be rewritten with a newer key. Raises
+        `Unreadable`.
+        """
 
 
 class Identity:
-    """Keeps values as they are."""
+    """The `identity` provider, which stores values unencrypted."""
 
     prefix = b""
 
@@ -40,7 +42,7 @@ class Identity:
 
 
 class LocalKeys:
-    """Keys of the file, each with its name in front of its values."""
+    """A provider whose keys are in the configuration file. Each value is prefixed with its key's name."""
 
     def __init__(self, name: str, cipher: Callable[[bytes], Cipher], keys: Keys) -> None:
         self.prefix = b"%b%b:v1:" % (ENCRYPTED, name.encode())
@@ -83,7 +85,9 @@ class Providers:
         return first.prefix + first.seal(plain, place)
 
     def open(self, value: bytes, place: bytes) -> tuple[bytes, bool]:
-        """Like `Provider.open`, but gets the whole value, with its prefix."""
+        """Decrypts a value with the provider matching its prefix; returns it with whether it is stale. Raises
+        `Unreadable`.
+        """
         reasons = []
         for position, member in enumerate(self._members):
             if not value.startswith(member.prefix):
@@ -110,7 +114,7 @@ class Rules:
         self.reads_all_plain = all(one.reads_plain for one in self._chosen.values())
 
     def of(self, group: str, plural: str) -> Providers | None:
-        """None if the values of this resource are not encrypted."""
+        """Returns the encryption providers of a resource, or None if it is not encrypted."""
         for key in ((group, plural), (group, "*"), ("*", "*")):
             if found := self._chosen.get(key):
                 return found
@@ -118,12 +122,14 @@ class Rules:
 
 
 def build(configuration: EncryptionConfiguration, plugin: Callable[[Kms], EncryptionProvider]) -> Rules:
-    """Resources that several entries name get the providers of all, in order."""
+    """Builds the providers of each resource. A resource listed in several entries gets all their
+    providers, in order.
+    """
     members: dict[tuple[str, str], list[EncryptionProvider]] = {}
     for entry in configuration.resources:
-        made = [_provider(one, plugin) for one in entry.providers]
+        providers = [_provider(one, plugin) for one in entry.providers]
         for resource in entry.resources:
-            members.setdefault(split(resource), []).extend(made)
+            members.setdefault(split(resource), []).extend(providers)
     return Rules({key: Providers(found) for key, found in members.items()})
 
 

@@ -1,6 +1,6 @@
-"""The client for the store that encrypts what it writes and decrypts what it reads.
+"""An etcd client that encrypts on write and decrypts on read.
 
-All other parts see defaulted JSON in the storage version, whatever form upstream's apiserver has stored.
+The rest of the apiserver sees defaulted JSON in the storage version, whichever encoding kube-apiserver stored.
 """
 
 import contextlib
@@ -51,7 +51,7 @@ class Chosen(Protocol):
     def rules(self) -> Rules: ...
 
     async def unlock(self, locked: Locked) -> None:
-        """Makes the key of a value known. Raises Unreadable."""
+        """Fetches the missing DEK from its KMS plugin. Raises `Unreadable`."""
 
 
 class EncryptedStore(EtcdClient):
@@ -60,7 +60,7 @@ class EncryptedStore(EtcdClient):
         self._chosen = chosen
 
     async def get(self, key: bytes) -> KeyValue | None:
-        """Raises RpcError DATA_LOSS if the value cannot be decrypted or decoded."""
+        """Reads and decrypts one key. Raises RpcError DATA_LOSS if the value cannot be decrypted or decoded."""
         found = await super().get(key)
         return found if found is None or self._is_plain(found) else await self._opened(found)
 

@@ -1,6 +1,5 @@
-"""CustomResourceDefinitions: adds their kinds to the catalog, maintains their conditions, converts their objects.
+"""CustomResourceDefinitions (CRDs): serving, status and version conversion.
 
-`kinds.py` follows the definitions, which is all that serving needs; `keeper.py` writes their status, and deletes the
-objects of a deleted definition. Neither has state outside the store, so any number of apiservers may do this at the
-same time.
+`kinds.py` watches CRDs, which is all that serving needs. `keeper.py` writes their status and deletes the custom
+resources of a deleted CRD. Neither keeps state outside etcd, so any number of apiservers can run them at once.
 """

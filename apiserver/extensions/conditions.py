@@ -16,7 +16,7 @@ _RESOURCE_NAMES, _KIND_NAMES = ("plural", "singular"), ("kind", "listKind")
 
 
 class Used:
-    """The names that other definitions of the group already use."""
+    """The names that other CRDs of the API group already use."""
 
     def __init__(self, others: Iterable[Obj]) -> None:
         self.resources: set[str] = set()
@@ -28,7 +28,7 @@ class Used:
 
 
 def settle(obj: Obj, used: Used, now: float) -> bool:
-    """Updates names and conditions of a definition in place; returns whether anything has changed."""
+    """Updates a CRD's acceptedNames and conditions in place, and returns whether anything changed."""
     status = obj.setdefault("status", {})
     before = (status.get("acceptedNames"), [dict(one) for one in status.get("conditions") or ()])
     _names(obj, used, now)

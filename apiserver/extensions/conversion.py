@@ -1,4 +1,4 @@
-"""Conversion of custom objects by a webhook: sends a ConversionReview and checks the answer."""
+"""Webhook conversion of custom resources: sends a ConversionReview and validates the response."""
 
 import uuid
 from collections.abc import Sequence
@@ -23,13 +23,15 @@ class Converter:
         self._client = client
 
     async def convert(self, conversion: Obj, target: "CustomVersion", objs: Sequence[Obj]) -> list[Obj]:
-        """The objects in the version `target`, pruned. Raises StatusError 500 with the webhook's reason."""
-        asked = [one for one in objs if one["apiVersion"] != target.api_version]
-        if not asked:
+        """Converts custom resources to the version `target` and prunes them. Raises StatusError 500 if the webhook
+        fails.
+        """
+        to_convert = [one for one in objs if one["apiVersion"] != target.api_version]
+        if not to_convert:
             return list(objs)
-        what = f"conversion webhook for {asked[0]['apiVersion']}, Kind={asked[0]['kind']}"
+        what = f"conversion webhook for {to_convert[0]['apiVersion']}, Kind={to_convert[0]['kind']}"
         try:
-            converted = iter(await self._ask(conversion, target, asked, what))
+            converted = iter(await self._ask(conversion, target, to_convert, what))
         except WebhookError as error:
             raise errors.internal(str(error)) from error
         return [one if one["apiVersion"] == target.api_version else next(converted) for one in objs]
@@ -47,15 +49,15 @@ class Converter:
             "request": {"uid": uid, "desiredAPIVersion": target.api_version, "objects": list(objs)},
         }
         try:
-            answer = await self._client.call(hook_of(webhook["clientConfig"]), body, TIMEOUT_SECONDS)
-            made = _objects(answer, api_version, uid)
+            response = await self._client.call(hook_of(webhook["clientConfig"]), body, TIMEOUT_SECONDS)
+            converted = _objects(response, api_version, uid)
         except WebhookError as error:
             raise WebhookError(f"{what} failed: {error}") from error
-        if len(made) != len(objs):
-            raise WebhookError(f"{what} returned {len(made)} objects, expected {len(objs)}")
+        if len(converted) != len(objs):
+            raise WebhookError(f"{what} returned {len(converted)} objects, expected {len(objs)}")
         return [
             _checked(one, was, target, what, f" object at index {index}" if len(objs) > 1 else " object")
-            for index, (one, was) in enumerate(zip(made, objs, strict=True))
+            for index, (one, was) in enumerate(zip(converted, objs, strict=True))
         ]
 
 

@@ -1,6 +1,4 @@
-"""Maintains CustomResourceDefinitions: accepts their names, sets their conditions, and deletes their objects when they
-are deleted.
-"""
+"""The CRD controller: accepts names, sets conditions, and deletes the custom resources of a terminating CRD."""
 
 import asyncio
 import logging
@@ -23,7 +21,7 @@ from component_base.tasks import spawn
 log = logging.getLogger(__name__)
 
 RETRY_SECONDS = 1.0
-#: If instances are left after the first time, the status says so. The second is the pause between two checks.
+#: How long to wait for custom resources to disappear before reporting it in the status, and the polling interval.
 PATIENCE_SECONDS, LOOK_SECONDS = 60.0, 0.05
 WORKERS = 16
 
@@ -34,7 +32,7 @@ def _is_to_be_emptied(definition: Obj) -> bool:
 
 
 class Keeper:
-    """Runs in every apiserver. All compute the same, and only one of them succeeds with each write."""
+    """Reconciles CRD status and finalizers. Runs in every apiserver; all compute the same, and one wins each write."""
 
     def __init__(self, feed: Feed, objects: StoredObjects, writer: Writer, kinds: CustomKinds, clock: Clock) -> None:
         self._feed = feed
@@ -70,7 +68,7 @@ class Keeper:
         self._bell.set()
 
     async def run(self) -> None:
-        """Runs for ever."""
+        """Processes the queue of changed CRDs forever."""
         while True:
             await self._bell.wait()
             self._bell.clear()
@@ -134,7 +132,7 @@ class Keeper:
         """Sets the condition Terminating. If the deletion `is_over`, it also removes the finalizer."""
 
         def change(current: Obj) -> Obj | None:
-            if not _is_to_be_emptied(current):  # the store has a newer one than the cache
+            if not _is_to_be_emptied(current):  # etcd has a newer CRD than the cache
                 return None
             before = [dict(one) for one in current["status"].get("conditions") or ()]
             conditions.put(current, "Terminating", not is_over, reason, message, self._clock.now())

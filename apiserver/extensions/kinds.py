@@ -1,6 +1,4 @@
-"""Adds custom kinds to the catalog and to the feed, which makes their caches, when definitions appear; removes them
-later.
-"""
+"""Registers and unregisters custom resources, and their watch caches, as CRDs are established and deleted."""
 
 from __future__ import annotations
 
@@ -34,9 +32,10 @@ log = logging.getLogger(__name__)
 
 
 class CustomKinds:
-    """A change of a definition takes effect at once, before the feed moves to the next revision.
+    """Keeps the served custom resources in sync with the CRDs.
 
-    So a request that has waited for a revision finds every kind that was established by then.
+    A change takes effect before the reflector advances to the next revision, so a request that waited for a revision
+    finds every CRD established by then.
     """
 
     def __init__(self, feed: Feed, catalog: Catalog, converter: Converter) -> None:
@@ -47,7 +46,7 @@ class CustomKinds:
         feed.cache(DEFINITIONS).listen(self._hear)
 
     def get(self, name: str) -> Definition | None:
-        """The definition of this name, if its kinds are served."""
+        """Returns the CRD with this name, or None if it is not served."""
         return self._installed.get(name)
 
     def _hear(self, change: Change) -> None:
@@ -64,19 +63,19 @@ class CustomKinds:
     def _install(self, obj: Obj, data: bytes) -> None:
         name = obj["metadata"]["name"]
         known = self._installed.get(name)
-        made = Definition(obj, data)
-        if made.resources[made.storage].etcd_prefix in _OWN_PREFIXES:
+        crd = Definition(obj, data)
+        if crd.resources[crd.storage].etcd_prefix in _OWN_PREFIXES:
             return  # its instances would be the cluster's own objects, and go with it
         # As upstream, a version in which the server has kinds of its own has no others.
-        made.served = [one for one in made.served if not self._catalog.is_builtin_version(made.group, one)]
-        if known is not None and known.signature == made.signature:
+        crd.served = [one for one in crd.served if not self._catalog.is_builtin_version(crd.group, one)]
+        if known is not None and known.signature == crd.signature:
             known.data = data
-            made = known
+            crd = known
         else:
             self._remove(name)
-            self._add(made)
+            self._add(crd)
         terminating = bool(obj["metadata"].get("deletionTimestamp")) or is_true(obj, "Terminating")
-        for version in made.versions.values():
+        for version in crd.versions.values():
             if version.terminating != terminating:
                 version.terminating = terminating
                 self._catalog.changed()  # discovery names other verbs
@@ -133,7 +132,7 @@ class CustomKinds:
         ]
 
 
-#: The verbs of custom kinds, in the order in which upstream's discovery lists them.
+#: The verbs of custom resources, in the order in which upstream's discovery lists them.
 _VERBS = ("delete", "deletecollection", "get", "list", "patch", "create", "update", "watch")
 
 DEFINITIONS = require("apiextensions.k8s.io/v1", "customresourcedefinitions")
@@ -142,7 +141,7 @@ _OWN_PREFIXES = frozenset(info.etcd_prefix for info in RESOURCES)
 
 
 class Definition:
-    """`data` is the encoded definition. The decoded one is not kept, since schemas may be large."""
+    """The serving information of a CRD. `data` is its JSON; it is not kept decoded, since schemas may be large."""
 
     def __init__(self, obj: Obj, data: bytes) -> None:
         self.data = data

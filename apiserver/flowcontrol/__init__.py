@@ -1,3 +1,1 @@
-"""API priority and fairness: decides which requests wait when clients send more than the server can process at a
-time.
-"""
+"""API Priority and Fairness (APF): queues or rejects requests when the server is at its concurrency limit."""

@@ -15,7 +15,9 @@ SMOOTHING = 0.977
 
 
 class LevelSettings:
-    """Settings of one level. An `exempt` level is never limited, but the seats it uses are missing to others."""
+    """A parsed PriorityLevelConfiguration. An `exempt` level is never limited, but its seats are taken from
+    the others.
+    """
 
     def __init__(self, obj: Obj) -> None:
         metadata, spec = obj["metadata"], obj["spec"]
@@ -30,8 +32,10 @@ class LevelSettings:
         self.shape = Shape()
         response = part.get("limitResponse") or {}
         if not self.exempt and response.get("type") == "Queue":
-            told = response.get("queuing") or {}
-            self.shape = Shape(told.get("queues") or 64, told.get("handSize") or 8, told.get("queueLengthLimit") or 50)
+            queuing = response.get("queuing") or {}
+            self.shape = Shape(
+                queuing.get("queues") or 64, queuing.get("handSize") or 8, queuing.get("queueLengthLimit") or 50
+            )
 
 
 class Seats(Struct, frozen=True):
@@ -68,17 +72,17 @@ class SeatDemand(Struct):
 
 
 def current(
-    server: int, levels: Sequence[LevelSettings], seats: Mapping[str, Seats], wishes: Mapping[str, SeatDemand]
+    server: int, levels: Sequence[LevelSettings], seats: Mapping[str, Seats], demands: Mapping[str, SeatDemand]
 ) -> dict[str, int]:
     """The seat limits of all levels that have one, until the next adjustment."""
     left = server
     lower: dict[str, int] = {}
     for one in levels:
-        held, wish = seats[one.name], wishes[one.name]
+        held, demand = seats[one.name], demands[one.name]
         if one.exempt:
-            left -= max(held.least, wish.highest)
+            left -= max(held.least, demand.highest)
         else:
-            lower[one.name] = max(held.least, min(held.nominal, wish.highest))
+            lower[one.name] = max(held.least, min(held.nominal, demand.highest))
     least = sum(seats[name].least for name in lower)
     wanted = sum(lower.values())
     if left <= least:
@@ -89,7 +93,7 @@ def current(
             name: seats[name].least + half_away_from_zero((floor - seats[name].least) * part)
             for name, floor in lower.items()
         }
-    targets = {name: max(float(floor), wishes[name].smoothed) for name, floor in lower.items()}
+    targets = {name: max(float(floor), demands[name].smoothed) for name, floor in lower.items()}
     return _fair(float(left), {name: (float(lower[name]), float(seats[name].most), targets[name]) for name in lower})
 
 
@@ -112,6 +116,8 @@ def _fair(server: float, items: Mapping[str, tuple[float, float, float]]) -> dic
 
 
 def most_seats(seats: Seats, shape: Shape) -> int:
-    """The most seats of a level for one request: a small part, which the queues of one flow can carry."""
+    """Returns the maximum seats for one request: a small share of the priority level that one flow's
+    queues can carry.
+    """
     limit = math.ceil(0.15 * seats.nominal)
     return max(1, min(limit, seats.nominal // shape.hand) if shape.hand else limit)

@@ -38,7 +38,7 @@ class Counts:
 
 @dataclass(slots=True)
 class Flow:
-    """Requests that are treated alike: their level, the queues they may use, and the headers of their answers."""
+    """An APF flow: its FlowSchema, priority level, shuffle-sharded queues and response headers."""
 
     schema: "FlowSchema"
     level: Level
@@ -49,6 +49,8 @@ class Flow:
 
 
 class Configuration:
+    """Classifies requests into flows, and maintains the priority levels and their seat limits."""
+
     def __init__(self, objects: Objects, server_seats: int, now: Callable[[], float]) -> None:
         self._now = now
         self._server = server_seats
@@ -190,7 +192,7 @@ class FlowSchema:
         return [rule for rule in self._rules if any(_subject(one, user) for one in rule.get("subjects") or ())]
 
     def flow(self, user: User, target: RequestTarget) -> str:
-        """The flow's name: requests of equal names share queues."""
+        """Returns the request's flow distinguisher. Requests with the same one share queues."""
         if self.distinguisher == "ByUser":
             return user.name
         return target.namespace if self.distinguisher == "ByNamespace" else ""

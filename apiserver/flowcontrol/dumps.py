@@ -1,6 +1,6 @@
-"""`/debug/api_priority_and_fairness/dump_…`: levels, queues and requests at present, for people whose clients get 429.
+"""Serves `/debug/api_priority_and_fairness/dump_*`: current priority levels, queues and requests, to debug 429s.
 
-Columns are upstream's. With several workers, each shows its own.
+The columns are upstream's. Each worker process shows only its own state.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -23,7 +23,7 @@ Rows = Iterator[Sequence[object]]
 
 
 def pages(gate: Gate) -> dict[str, Callable[[Exchange], Awaitable[None]]]:
-    """By path."""
+    """Returns the handlers of the APF debug endpoints, keyed by path."""
     found = (("priority_levels", _levels), ("queues", _queues), ("requests", _requests))
     return {PATH + name: partial(_answer, gate, rows) for name, rows in found}
 
@@ -42,11 +42,11 @@ def _levels(gate: Gate, _: bool) -> Rows:
     yield _LEVELS.split()
     for name, level in sorted(gate.configuration.levels.items()):
         counts = [one for (of, _), one in gate.configuration.counts.items() if of == name]
-        refused = sum(sum(one.rejected.values()) for one in counts)
+        rejected = sum(sum(one.rejected.values()) for one in counts)
         late = sum(one.rejected.get(TIME_OUT, 0) for one in counts)
         idle = str(not level.waiting and not level.executing).lower()
         now = name, sum(bool(queue.waiting) for queue in level.queues), idle, "false", level.waiting, level.executing
-        yield *now, sum(one.dispatched for one in counts), refused, 0, late
+        yield *now, sum(one.dispatched for one in counts), rejected, 0, late
 
 
 def _queues(gate: Gate, _: bool) -> Rows:

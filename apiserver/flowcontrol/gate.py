@@ -1,4 +1,4 @@
-"""The entrance for requests: each one starts at once, waits for its turn, or is refused with 429."""
+"""The APF and max-in-flight filters: each request executes at once, is queued, or is rejected with 429."""
 
 import asyncio
 from collections.abc import Callable, Iterator
@@ -18,7 +18,7 @@ BYTES_PER_SEAT, LIST_BYTES = 100_000, 1_000_000
 
 
 class Busy(Exception):
-    """The request is refused because of too many others. The client should wait for `retry_after` seconds."""
+    """The request is rejected with 429. The client should retry after `retry_after` seconds."""
 
     def __init__(self, retry_after: int = 1) -> None:
         super().__init__(retry_after)
@@ -30,7 +30,9 @@ Sizes = Callable[[Exchange], int]
 
 
 class Gate:
-    """Call `enter`, then `wait` unless the ticket may start at once, and finally `leave`."""
+    """Applies APF to requests. Call `enter`, then `wait` unless the ticket is already executing, and
+    finally `leave`.
+    """
 
     def __init__(self, configuration: Configuration, clock: Clock, request_seconds: float, sizes: Sizes) -> None:
         self.configuration = configuration
@@ -46,7 +48,7 @@ class Gate:
         return flow
 
     def enter(self, flow: Flow, exchange: Exchange) -> Ticket:
-        """Raises Busy."""
+        """Estimates the request's seats, dispatches or enqueues it, and returns its ticket. Raises `Busy`."""
         seats = self._seats(flow, exchange) if exchange.target.verb in ("list", "watch") else 1
         try:
             ticket = flow.level.arrive(flow.hand, seats, self.clock.monotonic())
@@ -68,7 +70,7 @@ class Gate:
         return max(1, min(flow.most_seats, -(-size // BYTES_PER_SEAT)))
 
     async def wait(self, flow: Flow, ticket: Ticket) -> None:
-        """Returns when it is the request's turn. Raises Busy if that comes too late, and gives the ticket back."""
+        """Waits until the request is dispatched. On timeout or disconnect, releases the ticket and raises `Busy`."""
         turn, begun = asyncio.Event(), self.clock.monotonic()
         ticket.start = turn.set
         self._patience.begin(turn)
@@ -112,7 +114,7 @@ WINDOW_SECONDS = 1.0
 
 
 class InFlight:
-    """Numbers of reads (index 0) and writes (1); watches and upgraded connections do not count."""
+    """Counts read-only (index 0) and mutating (1) requests in flight, excluding watches and upgraded connections."""
 
     __slots__ = ("_before", "_limits", "_most", "_now", "_until")
 
@@ -130,7 +132,7 @@ class InFlight:
             raise Busy
 
     def enter(self, is_write: bool, at: float) -> None:
-        """`at`: roughly the present time."""
+        """Counts a request as started. `at` is the approximate current time."""
         if at >= self._until:
             self._turn(at)
         count = self._now[is_write] = self._now[is_write] + 1

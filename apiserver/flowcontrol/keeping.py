@@ -23,7 +23,7 @@ RETRY_SECONDS = 1.0
 
 
 def with_condition(obj: Obj, dangling: bool, now: float) -> Obj | None:
-    """The FlowSchema with its condition; None if it has it already."""
+    """Returns the FlowSchema with its Dangling condition updated, or None if it is up to date."""
     level = obj["spec"]["priorityLevelConfiguration"]["name"]
     status, reason, end = (
         ("True", "NotFound", "but there is no such object") if dangling else ("False", "Found", "and it exists")
@@ -43,13 +43,15 @@ class Keeper:
         configuration.listeners.append(self._changed.set)
 
     async def lend(self) -> None:
-        """Runs for ever."""
+        """Periodically rebalances seats between priority levels. Runs forever."""
         while True:
             await self._clock.sleep(LEND_SECONDS)
             self._configuration.rebalance()
 
     async def upkeep(self) -> None:
-        """Runs for ever; every minute, as upstream, so that servers of different versions do not fight."""
+        """Reconciles the bootstrap APF objects forever; only once a minute, as upstream, so mixed versions do not
+        fight.
+        """
         while True:
             await self._clock.sleep(UPKEEP_SECONDS)
             try:
@@ -58,7 +60,7 @@ class Keeper:
                 log.warning("putting flow control's objects right: %s; trying again", error)
 
     async def keep(self) -> None:
-        """Runs for ever: updates conditions, and restores mandatory objects that were deleted."""
+        """Updates Dangling conditions and recreates deleted mandatory objects on every change. Runs forever."""
         while True:
             self._changed.clear()
             try:
@@ -89,7 +91,7 @@ _WORDS = {
 
 
 def wanted_objects() -> Iterator[tuple[str, Obj]]:
-    """Plural and object, with default values."""
+    """Yields (plural, defaulted object) for each built-in PriorityLevelConfiguration and FlowSchema."""
     for kind in ("PriorityLevelConfiguration", "FlowSchema"):
         plural = f"{kind.lower()}s"
         for obj in built_in(kind).values():
@@ -127,7 +129,9 @@ def _annotation(obj: Obj) -> bool | None:
 
 
 async def put_right(objects: Objects) -> None:
-    """One pass over all objects. Raises StatusError; objects that others change meanwhile are left to the next pass."""
+    """Creates, restores or deletes the built-in APF objects. Concurrent changes wait for the next pass. Raises
+    StatusError.
+    """
     names: dict[str, set[str]] = {}
     for plural, wanted in wanted_objects():
         name = wanted["metadata"]["name"]

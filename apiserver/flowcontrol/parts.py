@@ -1,4 +1,4 @@
-"""Creates and connects the parts of flow control."""
+"""Wires up API Priority and Fairness, and exports its metrics."""
 
 import asyncio
 from collections.abc import Callable, Iterator
@@ -20,7 +20,7 @@ from component_base.tasks import spawn
 
 
 class FlowControl:
-    """`gate` is None if priority and fairness is turned off."""
+    """The components of API Priority and Fairness. `gate` is None if it is disabled."""
 
     def __init__(
         self, values: Values, seats: int, objects: Objects, feed: Feed, catalog: Catalog, clock: Clock
@@ -47,7 +47,7 @@ class FlowControl:
         self.gate = Gate(configuration, clock, values["request-timeout"], sizes)
 
     def start(self, bootstrapped: asyncio.Event, is_first: bool) -> list[asyncio.Task[None]]:
-        """With several workers, only the first one maintains the objects."""
+        """Starts the background tasks. Only the first worker process reconciles the API objects."""
         if self.gate is None:
             return []
 

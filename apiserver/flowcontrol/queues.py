@@ -21,7 +21,7 @@ QUEUE_FULL, CONCURRENCY_LIMIT, TIME_OUT = "queue-full", "concurrency-limit", "ti
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """How a level queues requests. Without queues (0), a request that finds no free seat is refused."""
+    """A priority level's queue count, hand size and queue length limit. With 0 queues, excess requests are rejected."""
 
     queues: int = 0
     hand: int = 0
@@ -43,7 +43,7 @@ class Queue:
 
 
 class Ticket:
-    """One request's place. `start` is called when it is the request's turn; until then the request may give up."""
+    """A request's entry in a priority level. `start` is called on dispatch; until then the request may be cancelled."""
 
     __slots__ = ("arrived", "begun", "level", "queue", "seats", "start", "state")
 
@@ -98,7 +98,7 @@ class Level:
     # -- Requests
 
     def arrive(self, hand: tuple[int, ...], seats: int, now: float) -> Ticket:
-        """The request's place; its state tells whether the request may start now. Raises QueuesFull."""
+        """Dispatches or enqueues a request, and returns a ticket whose state says which. Raises `QueuesFull`."""
         self._advance(now)
         if self.limit is None or not hand:
             if not self._fits(seats):
@@ -126,7 +126,7 @@ class Level:
         return ticket
 
     def leave(self, ticket: Ticket, now: float) -> None:
-        """Call this when the request is finished or gives up waiting. A second call does nothing."""
+        """Releases the seats or queue position of a finished or cancelled request. Idempotent."""
         if ticket.state == Ticket.DONE:
             return
         self._advance(now)
@@ -172,7 +172,9 @@ class Level:
                 ticket.start()
 
     def _line_up(self, queue: Queue) -> None:
-        """After each change of a queue. To ask all of them at each turn would cost most when the server is full."""
+        """Updates a queue's virtual finish time after it changes. Recomputing all on each dispatch would cost most
+        under overload.
+        """
         if queue.waiting:
             self._lines[queue] = queue.next_turn + GUESS_SECONDS * queue.waiting[0].seats
 
@@ -252,13 +254,13 @@ def hand_of(schema: str, flow: str, shape: Shape) -> tuple[int, ...]:
 
 
 MAX_SECONDS = 32
-#: If at least this many requests per second were refused during the last `retry_after` seconds, the wait doubles. The
+#: If at least this many requests per second were rejected during the last `retry_after` seconds, the wait doubles. The
 #: number is small because queues absorb much already.
 MANY = 3
 
 
 class Drops:
-    """The refusals of one priority level, counted per whole second. `now` must not decrease."""
+    """Computes Retry-After from a priority level's rejections per second. `now` must not decrease."""
 
     def __init__(self) -> None:
         self.retry_after = 1
@@ -268,7 +270,7 @@ class Drops:
         self._doubled = 0
 
     def add(self, now: float) -> None:
-        """Counts one refusal. A new second adjusts the wait by the refusals of those before it."""
+        """Counts a rejection. Once per second, adjusts Retry-After from the preceding seconds' counts."""
         second = int(now)
         if second == self._second:
             self._count += 1
@@ -279,9 +281,9 @@ class Drops:
         while self._history and self._history[0][0] < oldest:
             self._history.popleft()
         wait = self.retry_after
-        refused = sum(count for when, count in self._history if second - wait <= when < second)
-        if refused >= MANY * wait and second - self._doubled >= wait:
+        rejected = sum(count for when, count in self._history if second - wait <= when < second)
+        if rejected >= MANY * wait and second - self._doubled >= wait:
             self.retry_after = min(2 * wait, MAX_SECONDS)
             self._doubled = second
-        elif refused < wait:
+        elif rejected < wait:
             self.retry_after = max(1, wait - 1)

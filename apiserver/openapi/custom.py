@@ -1,4 +1,4 @@
-"""OpenAPI schemas of custom kinds, made from their definitions when a document is built."""
+"""Builds the OpenAPI schemas of custom resources from their CRDs."""
 
 from apimachinery import Obj
 from apimachinery.resources import ResourceInfo
@@ -21,7 +21,7 @@ _KIND = {
 }
 _METADATA = f"Standard object's metadata. {_CONVENTIONS}#metadata"
 _LIST_METADATA = f"Standard list metadata. {_CONVENTIONS}#types-kinds"
-#: Schemas of built-in types that the operations and definitions of custom kinds refer to.
+#: Schemas of built-in types that the operations and definitions of custom resources refer to.
 SHARED = (
     *(f"{_META}{name}" for name in ("ObjectMeta", "ListMeta", "Status", "Patch", "DeleteOptions")),
     "io.k8s.api.autoscaling.v1.Scale",
@@ -31,12 +31,12 @@ _DROPPED = frozenset(("id", "$schema", "externalDocs", "example"))
 
 
 def name_of(info: ResourceInfo, kind: str) -> str:
-    """`com.example.stable.v1.CronTab`."""
+    """Returns the OpenAPI schema name of a custom resource kind, such as `com.example.stable.v1.CronTab`."""
     return ".".join((*reversed(info.group.split(".")), info.version, kind))
 
 
 def definitions(info: ResourceInfo, dialect: int) -> dict[str, Obj]:
-    """The schemas of a custom kind and its list, by name; empty for a built-in kind."""
+    """Returns the schemas of a custom resource and its list, keyed by name; empty for a built-in resource."""
     if info.custom is None:
         return {}
     name = name_of(info, info.kind)
@@ -86,7 +86,7 @@ def _object(info: ResourceInfo, dialect: int) -> Obj:
 
 
 def converted(raw: Obj, dialect: int) -> Obj:
-    """Converts a definition's schema to a dialect of OpenAPI. Version 2 has no alternatives, no null and no `any`."""
+    """Converts a CRD schema to OpenAPI v2 or v3. Version 2 has no oneOf or anyOf, no null and no "any" type."""
     result: Obj = {name: value for name, value in raw.items() if name not in _DROPPED and value is not None}
     if dialect == V2:
         _simplify(result)

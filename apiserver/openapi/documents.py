@@ -28,7 +28,7 @@ def info_block(version: str) -> Obj:
 
 
 class Part(NamedTuple):
-    """The part of some resources in the document of version 2, which covers all resources (`whole.py`)."""
+    """The paths, definitions and parameters that some resources contribute to the OpenAPI v2 document (`whole.py`)."""
 
     paths: Obj
     definitions: Obj
@@ -36,7 +36,7 @@ class Part(NamedTuple):
 
 
 def builtin(resources: Iterable[ResourceInfo]) -> Part:
-    """The part of all built-in resources, with their groups, and the paths outside of groups."""
+    """Builds the OpenAPI v2 fragment for all built-in resources, their groups and the non-resource paths."""
     definitions, listed = schemas.load(V2), list(resources)
     found: list[Operation] = [*of_server()]
     found += [of_group(group) for group in {one.group for one in listed} if group]
@@ -46,7 +46,7 @@ def builtin(resources: Iterable[ResourceInfo]) -> Part:
 
 
 def custom_kind(info: ResourceInfo) -> Part:
-    """The part of one custom kind. Schemas it shares with built-in kinds are in their part."""
+    """Builds the OpenAPI v2 fragment for a custom resource. Shared schemas are in the built-in fragment."""
     own = custom.definitions(info, V2)
     found = [*_of_resources((info,), {**_of_all_kinds(V2), **own}, V2)]
     return _part(found, own)
@@ -64,12 +64,12 @@ def _used(found: Iterable[Operation]) -> set[str]:
 
 @cache
 def _of_all_kinds(dialect: int) -> dict[str, Obj]:
-    """The schemas that every custom kind refers to."""
+    """The schemas that every custom resource refers to."""
     return schemas.reachable(schemas.load(dialect), custom.SHARED)
 
 
 def _of_resources(resources: Sequence[ResourceInfo], definitions: dict[str, Obj], dialect: int) -> Iterator[Operation]:
-    """Adds the schemas of custom kinds to `definitions`."""
+    """Adds the schemas of custom resources to `definitions`."""
     for info in resources:
         definitions |= custom.definitions(info, dialect)
     names: Names = schemas.by_kind(definitions)
@@ -167,7 +167,7 @@ def _schema(name: str, dialect: int) -> Obj:
 
 
 def v3(resources: Sequence[ResourceInfo], group: str, version: str, server_version: str) -> Obj:
-    """The document of one group version."""
+    """Builds the OpenAPI v3 document of one group version."""
     found: list[Operation] = []
     if any(one.custom is None for one in resources):
         definitions = schemas.load(V3)
@@ -185,7 +185,7 @@ def v3(resources: Sequence[ResourceInfo], group: str, version: str, server_versi
 
 
 def root_v3(path: str, server_version: str) -> Obj:
-    """The document of one path in ROOTS, or of a group (`apis/apps`)."""
+    """Builds the OpenAPI v3 document of a path in `ROOTS`, or of an API group such as `apis/apps`."""
     found = [one for one in of_server() if one.path.strip("/") == path]
     return _document_v3(found or [of_group(path.removeprefix("apis/"))], schemas.load(V3), server_version)
 

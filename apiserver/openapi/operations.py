@@ -18,7 +18,7 @@ _PATCHES = ("application/json-patch+json", "application/merge-patch+json", "appl
 _APPLY = "application/apply-patch+yaml"
 META = "io.k8s.apimachinery.pkg.apis.meta.v1."
 STATUS, PATCH, DELETE_OPTIONS = f"{META}Status", f"{META}Patch", f"{META}DeleteOptions"
-#: The answer is plain text, not an object.
+#: The response is plain text, not an object.
 TEXT = "string"
 _ITEM_VERBS = ("get", "update", "patch", "delete")
 _METHODS = {"get": "get", "list": "get", "watch": "get", "create": "post", "update": "put", "patch": "patch"}
@@ -74,7 +74,7 @@ def joined(text: str, capital: bool) -> str:
 
 
 def place_of(group: str, version: str = "") -> tuple[str, str]:
-    """How identifiers and tags name a group, or a version of it."""
+    """Returns how a group or group version is spelled in OpenAPI operationIds and in tags."""
     group = (group or "core").removesuffix(".k8s.io")
     tag = joined(group, False) + (f"_{joined(version, False)}" if version else "")
     return joined(group, True) + joined(version, True), tag
@@ -139,9 +139,11 @@ class Resource:
         plain = self._operation(verb, path, rest, text)
         if verb == "create":
             return self._full(plain, verb, self._names[self._own])
-        answer = STATUS if verb == "deletecollection" else self._names[info.group, info.version, info.list_kind]
-        made = self._full(plain, verb, answer)
-        return replace(made, gives=STREAMS) if verb == "list" and info.custom is None else made
+        response_schema = (
+            STATUS if verb == "deletecollection" else self._names[info.group, info.version, info.list_kind]
+        )
+        operation = self._full(plain, verb, response_schema)
+        return replace(operation, gives=STREAMS) if verb == "list" and info.custom is None else operation
 
     def _item(self, verb: str, path: str, one: SubresourceInfo) -> Operation:
         """The operation for an object, or for its subresource `one` if that has a name."""
@@ -156,16 +158,16 @@ class Resource:
         }[verb]
         plain = self._operation(verb, path, one.name.capitalize(), text, kind)
         if one.name == "log":
-            made = replace(plain, answers={200: TEXT}, gives=("text/plain", *OBJECTS))
-            return replace(made, parameters=(*plain.parameters, *parameters.LOG))
-        answer = self._names[kind]
-        # Upstream's document says so of namespaces, too, although a DELETE answers with the namespace that ends.
+            operation = replace(plain, answers={200: TEXT}, gives=("text/plain", *OBJECTS))
+            return replace(operation, parameters=(*plain.parameters, *parameters.LOG))
+        response_schema = self._names[kind]
+        # Upstream documents a Status for namespaces too, although DELETE returns the terminating Namespace.
         if verb == "delete" and (info.group_resource == "namespaces" or not info.strategy.returned_when_deleted):
-            answer = STATUS
-        return self._full(plain, verb, answer)
+            response_schema = STATUS
+        return self._full(plain, verb, response_schema)
 
     def _full(self, plain: Operation, verb: str, answer: str) -> Operation:
-        """Adds the parameters, the body and the answers of `verb`."""
+        """Adds the parameters, the body and the responses of `verb`."""
         custom = self._info.custom is not None
         options, bodies = _OPTIONS[verb], {"patch": PATCH, "delete": DELETE_OPTIONS, "deletecollection": DELETE_OPTIONS}
         body = bodies.get(verb, answer if verb in ("create", "update") else "")

@@ -40,7 +40,10 @@ _ZEROS: dict[str, Any] = {"string": "", "integer": 0, "boolean": False}
 
 
 def load(dialect: int, exceptions: Mapping[str, Obj] | None = None) -> dict[str, Obj]:
-    """All definitions, by name. `exceptions` are defaults without a rule; None means the built-in list."""
+    """Returns the OpenAPI schemas of all built-in types, keyed by name.
+
+    `exceptions` holds field defaults that cannot be derived by rule; None uses the bundled list.
+    """
     shipped = definitions.load()
     found: dict[str, Obj] = {}
     for name, schema in shipped.items():
@@ -75,8 +78,8 @@ def _add_values(field: Obj, values: list[str], known: Mapping[tuple[str, ...], M
         field["items" if field["type"] == "array" else "additionalProperties"]["enum"] = values
         return
     field["enum"] = values
-    said = known.get(tuple(values), {})
-    listed = "".join(f'\n - `"{value}"` {said.get(value, "")}'.rstrip() for value in values)
+    descriptions = known.get(tuple(values), {})
+    listed = "".join(f'\n - `"{value}"` {descriptions.get(value, "")}'.rstrip() for value in values)
     field["description"] = f"{field.get('description', '')}\n\nPossible enum values:{listed}".strip()
 
 
@@ -161,7 +164,7 @@ def references(value: Any, kind: str = "#/") -> Iterable[str]:
 
 
 def by_kind(schemas: Mapping[str, Obj]) -> dict[tuple[str, str, str], str]:
-    """(group, version, kind) -> name of its schema."""
+    """Maps each (group, version, kind) to the name of its schema."""
     found = {}
     for name, schema in schemas.items():
         for one in schema.get("x-kubernetes-group-version-kind") or ():

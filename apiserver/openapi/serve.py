@@ -1,7 +1,7 @@
-"""Answers `/openapi/v2` and `/openapi/v3…`.
+"""Serves `/openapi/v2` and `/openapi/v3`.
 
-Documents are big and rarely read. Each is built at the first request, on another thread, and stays in memory,
-compressed, until the resources it describes change.
+Documents are large and rarely read. Each is built in a thread on first request, and cached in compressed form until the
+resources that it describes change.
 """
 
 import asyncio
@@ -27,9 +27,9 @@ from component_base.free_memory import empty_at_rest
 #: Makes a compressed document of the resources that it describes; runs on another thread.
 Build = Callable[[Sequence[ResourceInfo]], bytes]
 JSON_TYPE = "application/json"
-#: The URL contains the document's hash, so its contents never change: kubectl caches the answer on disk.
+#: The URL contains the document's hash, so its contents never change: kubectl caches the response on disk.
 _FOR_EVER = ((b"cache-control", b"public, max-age=31536000, immutable"),)
-#: Clients write an `@` instead of the first dot of `v2.v1`, which would not be a valid media type in an answer.
+#: Clients write an `@` instead of the first dot of `v2.v1`, which would not be a valid media type in a response.
 _PROTOBUF = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 
 
@@ -39,14 +39,14 @@ class Others(Protocol):
     def answers(self, group: str, version: str) -> bool: ...
 
     async def index(self) -> Obj:
-        """Their entries in `/openapi/v3`."""
+        """Returns the extension API servers' entries for the `/openapi/v3` index."""
 
     async def v3(self, group: str, version: str) -> bytes: ...
 
     async def v2(self) -> Mapping[str, bytes]: ...
 
     def part(self, known: Mapping[str, int], documents: Mapping[str, bytes]) -> Part:
-        """Their part of our version 2 document. `known`: hashes of our definitions by name."""
+        """Returns the extension API servers' OpenAPI v2 fragment. `known` maps local definition names to hashes."""
 
 
 class Document(NamedTuple):
@@ -71,7 +71,7 @@ class OpenApi:
         self.problem = ""
 
     async def __call__(self, exchange: Exchange) -> bool:
-        """Answers the request if its path is one of OpenAPI's; returns whether it was."""
+        """Serves the request if its path is one of OpenAPI's; returns whether it was."""
         path = exchange.path.rstrip("/")
         if not path.startswith("/openapi/v"):
             return False
@@ -110,11 +110,11 @@ class OpenApi:
             found = await self._get(name, lambda _: _encoded(documents.root_v3(name, self._version)))
         else:
             found = await self._of_version(name, *self._group_version(name))
-        asked = exchange.query.get("hash", "")
-        if asked and asked != found.etag:
+        requested_hash = exchange.query.get("hash", "")
+        if requested_hash and requested_hash != found.etag:
             await exchange.answer(301, b"", JSON_TYPE, [(b"location", _address(name, found.etag).encode())])
             return
-        await self._send(exchange, found, JSON_TYPE, _FOR_EVER if asked else ())
+        await self._send(exchange, found, JSON_TYPE, _FOR_EVER if requested_hash else ())
 
     async def _of_version(self, name: str, group: str, version: str) -> Document:
         if self._others is not None and self._others.answers(group, version):
@@ -160,16 +160,16 @@ class OpenApi:
 
         What other servers have `added` is fetched before, since they may hang.
         """
-        asked = self._catalog.generation
+        generation = self._catalog.generation
         theirs = ",".join(f"{path}:{hashlib.sha256(data).hexdigest()}" for path, data in (added or {}).items())
         async with self._building:
             self._forget_gone()
             kept = self._kept.get(name)
-            if kept is not None and kept.made >= asked and kept.theirs == theirs:
+            if kept is not None and kept.made >= generation and kept.theirs == theirs:
                 return kept
-            made, etag = self._catalog.generation, self._etag(name, theirs)
+            built_generation, etag = self._catalog.generation, self._etag(name, theirs)
             data = kept.data if kept is not None and kept.etag == etag else await self._built(name, build)
-            self._kept[name] = Document(data, etag, made, theirs)
+            self._kept[name] = Document(data, etag, built_generation, theirs)
             return self._kept[name]
 
     def _forget_gone(self) -> None:
@@ -181,7 +181,7 @@ class OpenApi:
                 del self._kept[name]
 
     def _forget_at_rest(self) -> None:
-        """It may take long until somebody asks for a document again."""
+        """Evicts obsolete documents when idle, since the next request may be far off."""
         if not self._building.locked():  # otherwise a thread may be using them
             self._forget_gone()
             for whole in self._whole.values():

@@ -1,7 +1,7 @@
-"""The version 2 document, which describes all kinds at once, so that every new custom kind changes it.
+"""Assembles the OpenAPI v2 document, which covers all resources and so changes with every CRD.
 
-Each kind's part is encoded and compressed once, and a new document joins the finished parts. If a client reads the
-document after each of many changes, only the changed parts cost work.
+Each resource's fragment is encoded and compressed once, and the document concatenates the fragments. A rebuild only
+pays for the fragments that changed.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class _Piece(NamedTuple):
 
 
 class Whole:
-    """The document in one encoding. Needs no event loop; only one thread may use it at a time."""
+    """The OpenAPI v2 document in one encoding. Needs no event loop, but is not thread-safe."""
 
     def __init__(self, form: Form, server_version: str) -> None:
         self._form = form
@@ -68,7 +68,7 @@ class Whole:
         self._custom: dict[tuple[str, str, str], tuple[ResourceInfo, _Piece]] = {}
 
     def update(self, resources: Sequence[ResourceInfo]) -> None:
-        """Updates the parts to the resources that are served now."""
+        """Rebuilds the fragments of resources that are new or changed, and drops the obsolete ones."""
         if self._builtin is None:
             self._builtin = self._piece(documents.builtin(one for one in resources if one.custom is None))
         known, self._custom = self._custom, {}
@@ -81,7 +81,7 @@ class Whole:
                 self._custom[key] = (info, piece)
 
     def forget_gone(self, resources: Iterable[ResourceInfo]) -> None:
-        """Drops the parts of custom kinds that are not among `resources` any more."""
+        """Drops the fragments of custom resources that are no longer in `resources`."""
         served = {id(info) for info in resources}
         self._custom = {key: known for key, known in self._custom.items() if id(known[0]) in served}
 
@@ -132,7 +132,7 @@ _LAST_BLOCK = b"\x03\x00"
 
 
 class Packed(NamedTuple):
-    """`deflated` ends at a byte boundary and refers to no earlier data, so that any piece may follow any other."""
+    """A self-contained, byte-aligned DEFLATE chunk with its CRC-32 and size. Chunks can be joined in any order."""
 
     deflated: bytes
     checksum: int
@@ -145,7 +145,7 @@ def pack(data: bytes) -> Packed:
 
 
 def joined(pieces: Iterable[Packed]) -> bytes:
-    """One gzip file with all pieces."""
+    """Concatenates DEFLATE chunks into one gzip file."""
     found, checksum, size = [_HEAD], 0, 0
     for one in pieces:
         found.append(one.deflated)
@@ -155,16 +155,16 @@ def joined(pieces: Iterable[Packed]) -> bytes:
 
 
 class Growing:
-    """A gzip file for a stream: its reader gets each piece at once, and an open one keeps no buffers.
+    """A streaming gzip encoder that flushes every chunk and keeps no buffers in between.
 
-    It has a single member, since some clients ignore all further ones.
+    It writes a single gzip member, since some clients ignore additional ones.
     """
 
     def __init__(self) -> None:
         self._checksum = self._size = 0
 
     def add(self, data: bytes) -> bytes:
-        """What to send for `data`."""
+        """Compresses a chunk and returns the bytes to send."""
         head = b"" if self._size else _HEAD
         self._checksum, self._size = zlib.crc32(data, self._checksum), self._size + len(data)
         return head + pack(data).deflated

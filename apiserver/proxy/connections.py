@@ -1,6 +1,7 @@
-"""`pods/exec`, `pods/attach`, `pods/portforward`: asks the container's kubelet, then connects the client to it.
+"""Handlers of the streaming and proxy subresources.
 
-`pods/proxy`, `services/proxy`, `nodes/proxy`: forwards any request, upgrades included, to a port inside the cluster.
+`pods/exec`, `pods/attach` and `pods/portforward` connect the client to the pod's kubelet. `pods/proxy`,
+`services/proxy` and `nodes/proxy` forward any request, including upgrades, to a port inside the cluster.
 """
 
 from collections.abc import Awaitable, Callable
@@ -21,7 +22,7 @@ MakePath = Callable[[Call, Obj], str]
 async def stream(
     locator: Locator, transport: Transport, make_path: MakePath, call: Call, scope: Scope, receive: Receive, send: Send
 ) -> None:
-    """Any of the three subresources; `make_path` returns the kubelet's path and query."""
+    """Proxies exec, attach or port-forward to the pod's kubelet. `make_path` returns the kubelet's path and query."""
     if scope["method"] not in ("GET", "POST"):
         raise errors.method_not_allowed()
     pod = await locator.pod(call.namespace, call.name)
@@ -33,10 +34,10 @@ async def stream(
 
 
 def container_path(call: Call, pod: Obj) -> str:
-    """For `exec` and `attach`; only `exec` has a command."""
-    asked = dict(reversed(call.query))
-    container = choose_container(pod, asked.get("container", ""))
-    query = [(theirs, "1") for ours, theirs in SWITCHES if is_true(asked.get(ours))]
+    """Returns the kubelet URL path and query for `exec` or `attach`; only `exec` has a command."""
+    params = dict(reversed(call.query))
+    container = choose_container(pod, params.get("container", ""))
+    query = [(theirs, "1") for ours, theirs in SWITCHES if is_true(params.get(ours))]
     query += [(key, value) for key, value in call.query if key == "command" and call.subresource == "exec"]
     return f"/{call.subresource}/{call.namespace}/{call.name}/{container}?{urlencode(query)}"
 
@@ -51,6 +52,7 @@ Find = Callable[[Call], Awaitable[ProxyTarget]]
 
 
 async def relay(transport: Transport, find: Find, call: Call, scope: Scope, receive: Receive, send: Send) -> None:
+    """Handles the `proxy` subresource of a pod, Service or node; `find` resolves the target."""
     target = await find(call)
     # The path is split as the client sent it: decoding and encoding changes some paths.
     raw = (scope.get("raw_path") or scope["path"].encode()).decode("latin-1").partition("?")[0]

@@ -1,5 +1,6 @@
-"""Forwards requests to pods, services, nodes and other API servers: streams body and answer, or connects a client that
-asks for an upgrade. The client's credentials stay here.
+"""A streaming reverse proxy to pods, Services, nodes and extension API servers, with connection upgrades.
+
+The client's credentials are never forwarded.
 """
 
 from __future__ import annotations  # or they would load httpx
@@ -23,7 +24,7 @@ from serving.http_proxy import proxy_request
 async def forward(
     transport: Transport, target: ProxyTarget, scope: Scope, receive: Receive, send: Send, prefix: str = ""
 ) -> None:
-    """Raises StatusError only before the answer has begun. Links in pages get `prefix` in front."""
+    """Proxies an HTTP request, prefixing links in HTML with `prefix`. Raises StatusError only before responding."""
     client = await transport.client(target)
     request = request_to(client, target, scope, receive, [(b"x-forwarded-uri", scope["raw_path"])])
     try:
@@ -31,15 +32,15 @@ async def forward(
     except httpx.TransportError as error:
         raise errors.service_unavailable(f"error trying to reach service: {target.why(error)}") from error
     try:
-        asked = dict(scope["headers"]).get(b"host", b"").decode("latin-1")
-        links = Links(prefix, frozenset((target.authority, asked))) if prefix else None
+        host = dict(scope["headers"]).get(b"host", b"").decode("latin-1")
+        links = Links(prefix, frozenset((target.authority, host))) if prefix else None
         await while_present(receive, relay(response, send, links))
     finally:
         await response.aclose()
 
 
 async def relay(response: httpx.Response, send: Send, links: Links | None = None) -> None:
-    """Passes the answer on unchanged, encodings included; with `links`, pages and redirects are rewritten."""
+    """Streams the backend response to the client as it is; with `links`, HTML and redirects are rewritten."""
     headers = [(name.lower(), value) for name, value in response.headers.raw if name.lower() not in HOP]
     page = unpacked = None
     if links is not None:
@@ -60,14 +61,15 @@ async def relay(response: httpx.Response, send: Send, links: Links | None = None
                 sent = piece if page is None else page.feed(piece)
                 await send({"type": "http.response.body", "body": sent, "more_body": True})
     except (httpx.TransportError, zlib.error):
-        return  # the head is sent already: an answer without its end is the only way left to report the failure
+        # the head is sent already: a response without its end is the only way left to report the failure
+        return
     await send({"type": "http.response.body", "body": page.end() if page is not None else b""})
 
 
 def request_to(
     client: httpx.AsyncClient, target: ProxyTarget, scope: Scope, receive: Receive, extra: Headers
 ) -> httpx.Request:
-    """The client's request as `target` gets it, with `extra` headers. Its body is a stream."""
+    """Builds the outgoing request to `target`, with `extra` headers and the client's body as a stream."""
     headers = [(name, value) for name, value in forwarded(scope["headers"]) if name.lower() not in HOP]
     headers.append((b"host", target.authority.encode()))
     if scope.get("client"):
@@ -117,7 +119,7 @@ async def while_present(receive: Receive, work: Coroutine[Any, Any, Any]) -> Any
 
 
 async def upgrade(transport: Transport, target: ProxyTarget, scope: Scope) -> None:
-    """Raises StatusError only before an answer has begun."""
+    """Proxies a connection upgrade request. Raises StatusError only before the response has started."""
     if scope.get("extensions", {}).get("skiff.upgrade") is None:
         raise errors.bad_request("Upgrade request required")
     await join(await transport.open(target), scope, target)

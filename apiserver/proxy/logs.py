@@ -1,4 +1,4 @@
-"""`GET pods/NAME/log`: checks the options, asks the kubelet, and streams its text to the client."""
+"""`GET pods/NAME/log`: validates PodLogOptions and streams the log from the kubelet to the client."""
 
 from __future__ import annotations  # or they would load httpx
 
@@ -29,16 +29,16 @@ async def answer(
     if websocket is not None:
         send, receive = websocket.send, websocket.receive
     query = kubelet_query(call.name, call.query)
-    asked = dict(reversed(call.query))
+    params = dict(reversed(call.query))
     pod = await locator.pod(call.namespace, call.name)
-    container = choose_container(pod, asked.get("container", ""))
+    container = choose_container(pod, params.get("container", ""))
     node = pod["spec"].get("nodeName")
     if not node:
         await start(send, 200 if websocket else 204)
         await send({"type": "http.response.body", "body": b""})
         return
     target = await locator.kubelet(node)
-    if is_true(asked.get("insecureSkipTLSVerifyBackend")):
+    if is_true(params.get("insecureSkipTLSVerifyBackend")):
         target = replace(target, verify=False)
     path = f"/containerLogs/{call.namespace}/{call.name}/{container}"
     client = await transport.client(target)
@@ -64,7 +64,7 @@ async def answer(
 
 
 async def start(send: Send, status: int = 200) -> None:
-    """Status 204 if no node runs the pod yet, so that there is no log."""
+    """Sends the log response's headers. Status 204 is for an unscheduled pod, which has no log."""
     headers = [(b"cache-control", b"no-cache, private"), *([(b"content-type", b"text/plain")] if status == 200 else ())]
     await send({"type": "http.response.start", "status": status, "headers": headers})
 
@@ -98,29 +98,29 @@ async def refusal(response: httpx.Response, name: str) -> errors.StatusError:
 
 def kubelet_query(name: str, pairs: Sequence[tuple[str, str]]) -> list[tuple[str, str]]:
     """PodLogOptions as the kubelet's query. Raises StatusError 400 for unreadable options, 422 for invalid ones."""
-    asked = dict(reversed(pairs))
-    query = [(key, "true") for key in ("follow", "previous", "timestamps") if is_true(asked.get(key))]
+    params = dict(reversed(pairs))
+    query = [(key, "true") for key in ("follow", "previous", "timestamps") if is_true(params.get(key))]
     found: list[FieldError] = []
     for key, least in (("tailLines", 0), ("limitBytes", 1), ("sinceSeconds", 1)):
-        if not asked.get(key):
+        if not params.get(key):
             continue
-        number = whole_number(asked[key])
+        number = whole_number(params[key])
         if number < least:
             detail = "must be greater than 0" if least else "must be greater than or equal to 0"
             found.append(invalid(Path(key), number, detail))
         query.append((key, str(number)))
-    if asked.get("sinceTime"):
-        if asked.get("sinceSeconds"):
+    if params.get("sinceTime"):
+        if params.get("sinceSeconds"):
             found.append(forbidden(Path(""), "at most one of `sinceTime` or `sinceSeconds` may be specified"))
         try:
-            since = timestamps.parse(asked["sinceTime"])
+            since = timestamps.parse(params["sinceTime"])
         except ValueError as error:
             raise errors.bad_request(str(error)) from None
         query.append(("sinceTime", timestamps.format(since)))
-    stream = asked.get("stream") or "All"
+    stream = params.get("stream") or "All"
     if stream not in STREAMS:
         found.append(not_supported(Path("stream"), stream, STREAMS))
-    elif stream != "All" and asked.get("tailLines"):
+    elif stream != "All" and params.get("tailLines"):
         found.append(forbidden(Path(""), "`tailLines` and specific `stream` are mutually exclusive for now"))
     if found:
         raise errors.invalid("", "PodLogOptions", name, found)

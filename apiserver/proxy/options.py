@@ -1,4 +1,4 @@
-"""The flags about kubelets, and all connectors."""
+"""The `--kubelet-*` flags, and the handlers of all log, streaming and proxy subresources."""
 
 from functools import partial
 from typing import NamedTuple
@@ -27,7 +27,7 @@ class Proxies(NamedTuple):
 
 
 def build(values: Values, objects: Objects, rng: Rng | None = None) -> Proxies:
-    """Raises FileNotFoundError or ssl.SSLError if certificate and key are missing or do not match."""
+    """Builds the proxy handlers. Raises FileNotFoundError or ssl.SSLError for a missing or mismatched key pair."""
     names = "kubelet-client-certificate", "kubelet-client-key", "kubelet-certificate-authority"
     transport = Transport(*(values[name] for name in names))
     locator = Locator(objects, values["kubelet-preferred-address-types"], values["kubelet-port"], rng or system_rng())

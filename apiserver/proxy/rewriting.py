@@ -1,9 +1,8 @@
-"""Pages of proxied applications: adds the proxy's path to links that begin with `/`.
+"""Rewrites absolute links in proxied HTML so that they go through the apiserver proxy.
 
-An application answers `<a href="/news">`; through the proxy it lives at `/api/v1/namespaces/x/services/app/proxy/`, so
-the link has to become `…/proxy/news`, and a redirect's Location likewise. Links to other hosts and relative ones stay.
-Upstream does the same to `text/html` and to Location, and to nothing else. Pure and incremental: a page that arrives
-slowly is passed on piece by piece.
+For an application at `/api/v1/namespaces/x/services/app/proxy/`, `<a href="/news">` becomes `…/proxy/news`. Relative
+links and links to other hosts are unchanged. As in upstream, only `text/html` and the Location header are rewritten.
+Does no I/O and works incrementally, so a slow page is streamed.
 """
 
 import re
@@ -116,14 +115,16 @@ class Page:
 
 
 class Unpacked:
-    """Unpacks a body by its Content-Encoding. Raises KeyError for an unknown one."""
+    """Decompresses a body according to its Content-Encoding. Raises KeyError for an unknown encoding."""
 
     def __init__(self, encoding: str) -> None:
         bits = _WINDOW[encoding.strip().lower()]
         self._inflate = zlib.decompressobj(bits) if bits else None
 
     def feed(self, data: bytes) -> Iterator[bytes]:
-        """Yields pieces: a thousand bytes may unpack to a million. Raises zlib.error for another encoding."""
+        """Yields decompressed data in bounded chunks, as it may expand a thousandfold. Raises zlib.error
+        for bad input.
+        """
         inflate = self._inflate
         if inflate is None:
             yield data

@@ -24,7 +24,7 @@ from serving.byte_streams import BackendStream, dial
 
 @dataclass(frozen=True, slots=True)
 class ProxyTarget(Address):
-    """`is_kubelet`: connect with mutual TLS as to a kubelet."""
+    """The address, scheme and path to proxy to. With `is_kubelet`, the connection uses kubelet mutual TLS."""
 
     scheme: str = "https"
     is_kubelet: bool = False
@@ -37,7 +37,7 @@ class ProxyTarget(Address):
 
 
 class Locator:
-    """Finds nodes, pods and services. Raises StatusError with the reason if one cannot be used."""
+    """Resolves nodes, pods and Services to proxy targets. Raises StatusError if the target cannot be used."""
 
     def __init__(self, objects: Objects, address_types: Sequence[str], kubelet_port: int, rng: Rng) -> None:
         """`address_types` of nodes, the preferred one first; `kubelet_port` for nodes whose status gives none."""
@@ -161,7 +161,7 @@ DIAL_SECONDS = 10.0
 
 
 class TlsClients:
-    """HTTP clients by name, each with its TLS context. New ones are made when `files` have changed and match again."""
+    """A cache of HTTP clients with their TLS contexts, rebuilt once changed certificate `files` load successfully."""
 
     def __init__(self, files: Iterable[str], idle_seconds: float) -> None:
         """Raises OSError, which names the file, if one is missing."""
@@ -187,7 +187,7 @@ class TlsClients:
                 client = httpx.AsyncClient(
                     verify=context, timeout=timeout, limits=limits, trust_env=False, cookies=nowhere
                 )
-                client.headers.clear()  # an application sees those of its user: answers are packed only if he asks
+                client.headers.clear()  # send only the user's headers, including their Accept-Encoding
                 found = self._known[name] = stamps, context, client  # an old client closes with its last request
         except (OSError, ValueError):  # the files are being replaced; ssl.SSLError is an OSError
             if found is None:
@@ -204,20 +204,20 @@ class TlsClients:
 
 class Transport(TlsClients):
     def __init__(self, certificate: str = "", key: str = "", authority: str = "") -> None:
-        """Files: what we show to kubelets, and who signs theirs; as upstream, without an authority all are trusted.
+        """Takes the paths of the kubelet client key pair and CA. As upstream, kubelets are not verified without a CA.
 
-        Raises FileNotFoundError or ssl.SSLError for files that are missing or do not match.
+        Raises FileNotFoundError or ssl.SSLError for missing or mismatched files.
         """
         super().__init__((certificate, key, authority), idle_seconds=5.0)
         self._certificate, self._key, self._authority = certificate, key, authority
         self._context(is_kubelet=True, verify=True)
 
     async def client(self, target: ProxyTarget) -> httpx.AsyncClient:
-        """For whole requests."""
+        """Returns the HTTP client for ordinary, non-upgrade requests to the target."""
         return (await self._to(target))[1]
 
     async def open(self, target: ProxyTarget) -> BackendStream:
-        """A raw connection. Raises StatusError 500 if the connection fails."""
+        """Opens a raw connection to the target. Raises StatusError 500 if that fails."""
         context = (await self._to(target))[0] if target.scheme == "https" else None
         try:
             async with asyncio.timeout(DIAL_SECONDS):

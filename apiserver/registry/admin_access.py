@@ -1,4 +1,4 @@
-"""Admin access to devices that other claims use (DRA): only for claims in namespaces that carry the admin label."""
+"""DRA admin access to devices in use: allowed only for ResourceClaims in namespaces with the admin-access label."""
 
 from apimachinery import Obj, errors
 from apimachinery.fields import FieldError, Path, forbidden
@@ -13,14 +13,14 @@ _RESULTS = Path("status").child("allocation", "devices", "results")
 
 
 class AdminAccess(Side):
-    """Checks claims and claim templates when they are created; their spec never changes afterwards."""
+    """Checks adminAccess when a ResourceClaim or ResourceClaimTemplate is created; the spec is immutable afterwards."""
 
     def __init__(self, objects: Objects, plural: str) -> None:
         self._objects = objects
         self._info = require("resource.k8s.io/v1", plural)
 
     async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> None:
-        """Raises StatusError 422."""
+        """Raises StatusError 422 if a new object requests adminAccess in a namespace without the label."""
         if new is not None and old is None and (place := _asked(new)) is not None:
             metadata = new["metadata"]
             if found := await _problems(self._objects, metadata["namespace"], place):
@@ -29,7 +29,7 @@ class AdminAccess(Side):
 
 
 async def problems_of_status(objects: Objects, namespace: str, new: Obj, old: Obj) -> list[FieldError]:
-    """Checks the status of a claim that gets devices through admin access."""
+    """Returns field errors if a ResourceClaim is newly allocated with adminAccess in a namespace without the label."""
     place = _given(new)
     return [] if place is None or _given(old) is not None else await _problems(objects, namespace, place)
 

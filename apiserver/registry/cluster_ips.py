@@ -1,6 +1,4 @@
-"""Allocates the addresses of Services: an address is taken by creating the IPAddress object of that name, which only
-one apiserver can do.
-"""
+"""Allocates Service cluster IPs by creating an IPAddress object of that name, which only one apiserver can do."""
 
 import asyncio
 import ipaddress
@@ -34,11 +32,13 @@ class ClusterIPs:
 
     @property
     def networks(self) -> Sequence[Network]:
-        """All ranges that Services may have addresses of."""
+        """All known Service CIDRs."""
         return self._ranges.known
 
     async def take(self, address: str, namespace: str, name: str, dry_run: bool) -> None:
-        """Raises AddressRefused."""
+        """Allocates a specific cluster IP. Raises `AddressRefused` if it is in use or outside all ready
+        Service CIDRs.
+        """
         parsed = ipaddress.ip_address(address)
         if not any(has_address(network, parsed) for network in self._ranges.ready):
             raise AddressRefused("the provided network does not match the current range")
@@ -46,7 +46,7 @@ class ClusterIPs:
             raise AddressRefused("provided IP is already allocated")
 
     async def take_any(self, family: str, namespace: str, name: str, dry_run: bool) -> str:
-        """Raises AddressRefused if all ranges are full. The flag's range is used up first."""
+        """Allocates a free cluster IP, from the flag's Service CIDR first. Raises `AddressRefused` if all are full."""
         for network in self._ranges.ready:
             if FAMILIES[network.version] != family:
                 continue
@@ -100,7 +100,7 @@ _SHORTEST_IPV6 = 64
 
 
 class ServiceRanges:
-    """Follows the ServiceCIDRs. The flag's ranges come first, the others by their objects' names."""
+    """Tracks the Service CIDRs: those of `--service-cluster-ip-range` first, then the rest by ServiceCIDR name."""
 
     def __init__(self, objects: Objects, configured: Sequence[Network]) -> None:
         self.configured = tuple(configured)

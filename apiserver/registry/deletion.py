@@ -29,14 +29,14 @@ class Options(Struct, frozen=True):
 
 
 class DeletionDecision(Struct, frozen=True):
-    """`changed` is the object to store, or what the answer shows of a removed one; None: as it is stored."""
+    """The outcome of a DELETE. `changed` is the object to store or, if it is removed, to return; None if unchanged."""
 
     remove: bool
     changed: Obj | None = None
 
 
 def parse_options(body: Obj) -> Options:
-    """From a decoded DeleteOptions. Raises StatusError 422."""
+    """Validates a decoded DeleteOptions. Raises StatusError 422."""
     policy, orphan = body.get("propagationPolicy"), body.get("orphanDependents")
     place, found = fields.Path("propagationPolicy"), []
     if policy is not None and orphan is not None:
@@ -66,7 +66,7 @@ def parse_options(body: Obj) -> Options:
 
 
 def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> DeletionDecision:
-    """`obj` is not changed."""
+    """Decides whether a DELETE removes the object or marks it for deletion. Does not modify `obj`."""
     is_namespace = info.group_resource == "namespaces"
     new = copy.copy(obj)
     metadata = new["metadata"] = dict(obj["metadata"])
@@ -93,7 +93,7 @@ def decide(info: ResourceInfo, obj: Obj, options: Options, now: float) -> Deleti
     if grace == 0 and not waiting and not is_namespace:  # its end always begins with this phase
         if info.group_resource != "pods":
             return DeletionDecision(True)
-        mark(metadata, 0, now)  # the answer shows the grace period of the deletion, also if it is 0
+        mark(metadata, 0, now)  # the response shows the grace period of the deletion, also if it is 0
         return DeletionDecision(True, new)
     mark(metadata, grace, now)
     if is_namespace:
@@ -132,7 +132,9 @@ def _shorten(metadata: Obj, grace: int, now: float) -> None:
 
 
 def told(info: ResourceInfo, obj: Obj, options: Options) -> Obj:
-    """What admission sees in the options of a pod's deletion: the grace period, also if the client has named none."""
+    """Returns the DeleteOptions overrides for admission: a pod's effective grace period, even if the
+    client sent none.
+    """
     if info.group_resource == "pods" and not obj["metadata"].get("deletionTimestamp"):
         return {"gracePeriodSeconds": _grace(info, obj, options)}
     running = obj["metadata"].get("deletionGracePeriodSeconds")

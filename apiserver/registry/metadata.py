@@ -1,4 +1,4 @@
-"""What the server checks in the metadata that clients send, and the conditions that it writes into a status itself."""
+"""Checks of client-supplied ObjectMeta, and updates of the status conditions that the apiserver writes itself."""
 
 import orjson
 
@@ -13,7 +13,9 @@ _SAME_OWNERS = (
 
 
 def settle_namespace(metadata: Obj, namespace: str) -> None:
-    """Fills in the namespace of the request, "" for a kind without any. Raises StatusError 400 for another one."""
+    """Sets metadata.namespace from the request, or clears it if cluster-scoped. Raises StatusError 400 on
+    a mismatch.
+    """
     if not namespace:  # manifests often name a namespace even here, and `kubectl apply` sends it
         metadata.pop("namespace", None)
     elif (metadata.get("namespace") or namespace) == namespace:
@@ -25,10 +27,10 @@ def settle_namespace(metadata: Obj, namespace: str) -> None:
 
 
 def keep_owners_once(obj: Obj, warnings: list[str], admitted: bool = False) -> None:
-    """Removes repeated owners from the object's metadata.
+    """Removes duplicate ownerReferences and adds an API warning.
 
-    Each body passes here when it is read, so that the warning also comes with refusals. What patches and admission
-    write passes here again, `admitted`.
+    Called when a body is decoded, so that rejected requests get the warning too, and again with `admitted` for the
+    result of patches and admission.
     """
     owners = obj["metadata"].get("ownerReferences") or ()
     if len(owners) < 2:
@@ -64,7 +66,7 @@ def check_preconditions(
 
 
 def sent_revision(metadata: Obj) -> int:
-    """0 if the client names none. Raises StatusError 400 for what is no whole number of 64 bits."""
+    """Parses metadata.resourceVersion; 0 if unset. Raises StatusError 400 unless it is a 64-bit integer."""
     try:
         return revisions.parse(metadata.get("resourceVersion") or "0")
     except ValueError as error:

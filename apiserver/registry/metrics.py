@@ -1,4 +1,4 @@
-"""The numbers of objects, watches, addresses and ports, and the store's size; counted when metrics are read."""
+"""Metrics computed at scrape time: object and watch counts, cluster IP and node port usage, and etcd's size."""
 
 import asyncio
 import ipaddress
@@ -21,7 +21,7 @@ ANSWER_SECONDS = 2.0
 def told(
     loop: asyncio.AbstractEventLoop, store: EtcdClient, feed: Feed, services: ServiceSide
 ) -> Callable[[], Iterator[Family]]:
-    """The source runs on another thread and has `loop` send the queries."""
+    """Returns a collector of etcd size and allocator metrics. It runs in another thread and queries etcd on `loop`."""
     ports, addresses = services.ports, feed.cache(require("networking.k8s.io/v1", "ipaddresses"))
 
     async def ask() -> tuple[int, int]:

@@ -1,4 +1,4 @@
-"""Allocates node ports in one bitmap in the store, changed by compare-and-swap, with upstream's key and format."""
+"""Allocates node ports in one bitmap in etcd, changed by compare-and-swap, with upstream's key and format."""
 
 import base64
 from collections.abc import Awaitable, Callable, Iterable, Set
@@ -17,7 +17,7 @@ _TRIES = 100
 
 
 class PortRefused(Exception):
-    """A port cannot be allocated; the text is upstream's. `position` is its place among the wanted ones."""
+    """A node port cannot be allocated; the message is upstream's. `position` is its index among the requested ports."""
 
     def __init__(self, text: str, position: int = 0) -> None:
         super().__init__(text)
@@ -31,14 +31,14 @@ class NodePorts:
         self._rng = rng
 
     async def take(self, wanted: Iterable[int], count: int, dry_run: bool = False) -> list[int]:
-        """Allocates the wanted ports and `count` others, all or none. Raises PortRefused for the first refused one."""
-        asked, low = list(wanted), self.ports[0]
-        if not asked and not count:
+        """Atomically allocates the `wanted` ports and `count` free ones, which it returns. Raises `PortRefused`."""
+        requested, low = list(wanted), self.ports[0]
+        if not requested and not count:
             return []
         for _ in range(_TRIES):
             kv, written = await self._read()
             bits = written or 0
-            for position, port in enumerate(asked):
+            for position, port in enumerate(requested):
                 if port not in self.ports:
                     valid = f"The range of valid ports is {low}-{self.ports[-1]}"
                     raise PortRefused(f"provided port is not in the valid range. {valid}", position)
@@ -75,8 +75,9 @@ class NodePorts:
                 return
 
     async def repair(self, judge: Callable[[Set[int] | None], Awaitable[Iterable[int]]]) -> None:
-        """`judge` gets the ports that are taken (None if the store has no valid record) and returns those that should
-        be. It is called again if another server writes meanwhile.
+        """Rewrites the allocation bitmap, retrying on conflict.
+
+        `judge` gets the allocated ports, or None if etcd has no valid bitmap, and returns the ports that should be.
         """
         for _ in range(_TRIES):
             kv, written = await self._read()
@@ -87,7 +88,7 @@ class NodePorts:
                 return
 
     async def taken(self) -> int:
-        """How many ports are taken."""
+        """Returns the number of allocated node ports."""
         return ((await self._read())[1] or 0).bit_count()
 
     async def _read(self) -> tuple[KeyValue | None, int | None]:
@@ -133,20 +134,24 @@ async def take(ports: NodePorts, new: Obj, old: Obj | None, taken: list[int], dr
         raise errors.invalid("", "Service", new["metadata"].get("name", ""), [problem]) from None
     taken += [number for _, number in wanted]
     checks = needs_health_port(spec) and not needs_health_port((old or {}).get("spec") or {})
-    asked = spec.get("healthCheckNodePort") if checks else None
-    if asked and (not dry_run or 0 < asked < 65536):  # as upstream's, a dry run leaves others to the validation: 422
+    requested = spec.get("healthCheckNodePort") if checks else None
+    if requested and (
+        not dry_run or 0 < requested < 65536
+    ):  # as upstream's, a dry run leaves others to the validation: 422
         try:
-            await ports.take((*taken, asked) if dry_run else (asked,), 0, dry_run)  # a dry run has not kept `taken`
+            await ports.take(
+                (*taken, requested) if dry_run else (requested,), 0, dry_run
+            )  # a dry run has not kept `taken`
         except PortRefused as refused:
-            raise errors.internal(f"failed to allocate requested HealthCheck NodePort {asked}: {refused}") from None
-        taken.append(asked)
+            raise errors.internal(f"failed to allocate requested HealthCheck NodePort {requested}: {refused}") from None
+        taken.append(requested)
     may_choose = needs_node_ports(spec)  # ports that the client has chosen are taken in any case
     empty = [port for port in spec.get("ports") or () if may_choose and not port.get("nodePort")]
     groups: dict[int, list[Obj]] = {}  # in a new Service, the same port over TCP and UDP has one node port
     for index, port in enumerate(empty):
         groups.setdefault(index if old is not None else port.get("port") or 0, []).append(port)
     try:
-        chosen = await ports.take((), len(groups) + (1 if checks and not asked else 0), dry_run)
+        chosen = await ports.take((), len(groups) + (1 if checks and not requested else 0), dry_run)
     except PortRefused as refused:
         raise errors.internal(f"failed to allocate a nodePort: {refused}") from None
     taken += chosen
@@ -170,7 +175,7 @@ def _share(spec: Obj) -> None:
 
 
 def _wanted(spec: Obj, old: Obj | None) -> list[tuple[int, int]]:
-    """The named ports to allocate, with their places in `spec.ports`. The allocator refuses one that appears twice."""
+    """The named ports to allocate, with their places in `spec.ports`. The allocator rejects one that appears twice."""
     found: list[tuple[int, int]] = []
     held = node_ports(old["spec"]) if old is not None and has_node_ports(old["spec"]) else set()
     #: In a new Service, other protocols of a port may have the node port of the first.

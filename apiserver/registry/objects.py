@@ -78,7 +78,7 @@ class StoredObjects(Objects):
     async def update_raw(
         self, info: ResourceInfo, namespace: str, name: str, change: Callable[[Obj], Obj | None]
     ) -> Obj:
-        """managedFields records it as a write of the status."""
+        """Stores the result of `change` without defaulting or validation; managedFields records a status write."""
         write = self._write(info)
         write.raw = True
         return await self._update(info, namespace, name, change, write, "status")
@@ -98,8 +98,10 @@ class StoredObjects(Objects):
             await self._writer.delete(info, namespace, name, deletion.Options(grace=0), Write(admit=False))
 
     def on_change(self, info: ResourceInfo, callback: Callable[[Obj | None, Obj | None], None]) -> None:
-        """Objects decoded for listeners are not kept in the cache, since there may be thousands. An object that
-        `callback` cannot take, as an earlier version may have stored it, is left out.
+        """Calls `callback(old, new)` for every existing object and every later change.
+
+        The decoded objects are not cached, since there may be thousands. An object on which `callback` fails, as may
+        happen with one stored by an older release, is skipped.
         """
         cache, troubles = self._feed.cache(info), Troubles(f"follow {info.group_resource}")
         for entry in list(cache.entries.values()):

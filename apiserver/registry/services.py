@@ -1,4 +1,4 @@
-"""What writing a Service does besides storing it: settles its IP families, takes and frees addresses and ports."""
+"""Side effects of Service writes: defaulting IP families, and allocating and releasing cluster IPs and node ports."""
 
 import ipaddress
 from collections.abc import Sequence
@@ -40,7 +40,8 @@ class ServiceSide(Side):
             wrong = settle(new["spec"], before.get("spec"), self._families)
             if wrong:  # upstream reports errors of these fields alone, before it checks others
                 raise errors.invalid("", "Service", new["metadata"].get("name") or "", wrong)
-            # A Service without a name is refused later, together with all other errors, so nothing is allocated for it.
+            # A Service without a name is rejected later, together with all other errors, so nothing is allocated for
+            # it.
             dry_run = dry_run or not new["metadata"].get("name")
             try:
                 await self._take_addresses(new, old, taken, dry_run)
@@ -75,26 +76,26 @@ class ServiceSide(Side):
         wanted: list[str] = list(spec.get("clusterIPs") or ())
         found = list(wanted)
         for position in _to_allocate(spec, (old or {}).get("spec")):
-            asked = wanted[position] if position < len(wanted) else ""
-            if asked and names.ip_address(asked):
+            address = wanted[position] if position < len(wanted) else ""
+            if address and names.ip_address(address):
                 return  # validation reports what is wrong with it
             try:
-                if asked:
-                    await self.addresses.take(asked, namespace, name, dry_run)
+                if address:
+                    await self.addresses.take(address, namespace, name, dry_run)
                 else:
-                    asked = await self.addresses.take_any(spec["ipFamilies"][position], namespace, name, dry_run)
+                    address = await self.addresses.take_any(spec["ipFamilies"][position], namespace, name, dry_run)
             except AddressRefused as refused:
-                if not asked:
+                if not address:
                     raise errors.internal(f'failed to allocate a serviceIP for Service "{name}": {refused}') from None
-                problem = invalid(SPEC.child("clusterIPs"), wanted, f"failed to allocate IP {asked}: {refused}")
+                problem = invalid(SPEC.child("clusterIPs"), wanted, f"failed to allocate IP {address}: {refused}")
                 raise errors.invalid("", "Service", name, [problem]) from None
-            taken.addresses.append(asked)
-            found[position : position + 1] = [asked]
+            taken.addresses.append(address)
+            found[position : position + 1] = [address]
             spec["clusterIPs"], spec["clusterIP"] = found, found[0]
 
 
 def _to_allocate(spec: Obj, before: Obj | None) -> range:
-    """The places in `clusterIPs` that need an address. Validation refuses to replace one that a Service has."""
+    """The places in `clusterIPs` that need an address. Validation rejects to replace one that a Service has."""
     if spec.get("type") == "ExternalName" or spec.get("clusterIP") == NONE:
         return range(0)
     families = len(spec["ipFamilies"])
@@ -111,7 +112,7 @@ def addresses_of(service: Obj) -> list[str]:
 
 
 def ports_of(service: Obj) -> list[int]:
-    """Those that are taken for it: an ExternalName may name some, too, which have no effect."""
+    """Returns a Service's allocated node ports. An ExternalName Service has none, even if its spec lists some."""
     spec = service.get("spec") or {}
     if not has_node_ports(spec):
         return []
@@ -126,9 +127,9 @@ _WITH_ADDRESSES = ("ClusterIP", "NodePort", "LoadBalancer")
 
 
 def settle(spec: Obj, before: Obj | None, served: Sequence[str]) -> list[FieldError]:
-    """Fills in `ipFamilyPolicy` and `ipFamilies`. If it returns errors, the client gets no others.
+    """Defaults `ipFamilyPolicy` and `ipFamilies` in place. Returned errors are reported without further validation.
 
-    `before` is the stored spec if there is one, and `served` are the cluster's families, the first one the default.
+    `before` is the stored spec, if any. `served` are the cluster's IP families, the primary first.
     """
     if spec.get("type") == "ExternalName" or (before is not None and _stays_dual(spec, before)):
         return []

@@ -1,8 +1,7 @@
-"""Kinds served in several versions: converts objects between the requested and the stored version.
+"""Converts objects between the requested API version and the storage version.
 
-Caches hold objects in the stored version, and answers convert them. Custom objects are stored in the version that their
-definition had at their last write. If a webhook converts, which is slow, every version of a custom kind has a cache of
-its own instead.
+Watch caches hold the storage version, and responses are converted from it. A custom resource is stored in the storage
+version that its CRD had at the last write. Webhook conversion is slow, so such CRDs have a cache per version.
 """
 
 import asyncio
@@ -46,7 +45,7 @@ def from_stored(info: ResourceInfo, obj: Obj) -> Obj:
 
 
 def served(info: ResourceInfo, entry: CacheEntry) -> bytes:
-    """The entry's object as JSON for clients who ask for the version of `info`."""
+    """Returns a cache entry as JSON in the API version of `info`."""
     data = entry.data
     if not is_cached_version(info):
         head = f'{{"kind":"{info.kind}","apiVersion":"{info.api_version}"'.encode()  # decoding would cost much more
@@ -58,7 +57,7 @@ def served(info: ResourceInfo, entry: CacheEntry) -> bytes:
 
 
 async def encoded(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
-    """The bytes for the store and those for the cache. Raises StatusError if a webhook refuses to convert."""
+    """Encodes an object, and returns (bytes for etcd, bytes for the cache). Raises StatusError if conversion fails."""
     if info.custom is None:
         stored = info.convert(obj, info.storage_api_version)
     else:
@@ -76,7 +75,9 @@ async def encoded(info: ResourceInfo, obj: Obj) -> tuple[bytes, bytes]:
 
 
 def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int = 0) -> Awaitable[T]:
-    """What `decide` returns for `info`, whose `convert` also asks webhooks. For `size`, see `aside`."""
+    """Runs the synchronous `decide(info)` such that `info.convert` can call conversion webhooks. For `size`, see
+    `aside`.
+    """
     if info.custom is None or info.custom.convert is None:
         return aside(partial(decide, info), size)
     loop = asyncio.get_running_loop()
@@ -93,9 +94,9 @@ def decided(info: ResourceInfo, decide: Callable[[ResourceInfo], T], size: int =
 
 
 def lost(kind: CustomKind, obj: Obj) -> bytes:
-    """What stands in a cache for an object of a version that its definition no longer has; b"" if it has it.
+    """Returns the unreadable marker for a custom resource stored in a version removed from its CRD, otherwise b"".
 
-    As upstream, requests for it fail: a migration that was forgotten must show.
+    As in upstream, requests for it fail, so that a forgotten storage migration is noticed.
     """
     version = obj.get("apiVersion") or ""
     known = version.rpartition("/")[2] in kind.versions
@@ -103,7 +104,7 @@ def lost(kind: CustomKind, obj: Obj) -> bytes:
 
 
 def prepare(kind: CustomKind, value: bytes) -> bytes:
-    """A stored value with today's defaults and pruning of its version."""
+    """Returns a stored custom resource, defaulted and pruned by the current schema of its version."""
     was = orjson.loads(value)
     if gone := lost(kind, was):
         return gone

@@ -1,7 +1,6 @@
-"""How objects are created, changed and deleted: runs defaults, admission, strategy and validation in order, then writes
-to the store.
+"""Create, update and delete: runs defaulting, admission, strategy and validation, then writes to etcd.
 
-Every write goes through here, those of API requests and those of the apiserver itself.
+Every write goes through here, both API requests and the apiserver's own.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -64,7 +63,7 @@ class SeenAs(Struct, frozen=True):
 
 
 class Write(Struct, eq=False):
-    """Who writes, and with which options; shared by all steps of one request."""
+    """The user and options of a write, shared by all steps of one request."""
 
     user: User = LOOPBACK
     dry_run: bool = False
@@ -77,7 +76,7 @@ class Write(Struct, eq=False):
     raw: bool = False
     #: Records in managedFields which fields were written: (kind, new, old, subresource).
     manage: Callable[[ResourceInfo, Obj, Obj | None, str], None] | None = None
-    #: A uid in a patch is a change, which validation refuses; elsewhere it says which object is meant.
+    #: A uid in a patch is a change, which validation rejects; elsewhere it says which object is meant.
     patched: bool = False
     #: The change only reads the old object and takes no part of it, so it needs no copy.
     replaces: bool = False
@@ -86,7 +85,7 @@ class Write(Struct, eq=False):
     verb: str = ""
     #: Bytes of the request's body; the slow steps for a big object run on another thread.
     size: int = 0
-    #: Seconds that the client waits for the answer.
+    #: Seconds that the client waits for the response.
     patience: float = inf
     #: Awaited between two steps: lets other requests take the last one, too.
     turn: Turn = AT_ONCE
@@ -105,7 +104,9 @@ class Side:
     """Additional work when objects of a kind are written, such as allocating a Service's addresses."""
 
     async def prepare(self, new: Obj | None, old: Obj | None, dry_run: bool) -> Settle | None:
-        """Runs before validation and may change `new`."""
+        """Runs before validation and may change `new`. Can return a callback that is told whether the
+        write succeeded.
+        """
 
 
 class Writer:
@@ -123,9 +124,9 @@ class Writer:
     async def create(
         self, info: ResourceInfo, obj: Obj, write: Write, may_create: MayCreate | None = None
     ) -> CacheEntry:
-        """The way of a new object into the store. `obj` is decoded, has its final namespace, and is changed in place.
+        """Defaults, admits, validates and stores a new object. `obj` has its final namespace and is changed in place.
 
-        `may_create` is None if the request itself was authorised as a create. Raises StatusError 409 if the name is
+        `may_create` is None if the request itself was authorized as a create. Raises StatusError 409 if the name is
         taken.
         """
         metadata = obj["metadata"]
@@ -134,11 +135,11 @@ class Writer:
         for field in SYSTEM_FIELDS.intersection(metadata):
             del metadata[field]
         obj = await versions.decided(info, partial(_complete, obj, None, "", write), write.size)
-        asked, info, managers = info, info.stable or info, obj["metadata"].get("managedFields")
+        requested_info, info, managers = info, info.stable or info, obj["metadata"].get("managedFields")
 
         # Admission may change the object.
         await write.turn
-        request = admission_request(Operation.CREATE, asked, "", obj, None, write)
+        request = admission_request(Operation.CREATE, requested_info, "", obj, None, write)
         if write.admit:
             await self.admission.mutate(request)
         keep_owners_once(obj, write.warnings, admitted=True)
@@ -156,7 +157,7 @@ class Writer:
         name, side, done = metadata.get("name") or "", self.sides.get(info.group_resource), False
         settle = await side.prepare(obj, None, write.dry_run) if side else None
         try:
-            # From here on the object is only judged.
+            # From here on the object is only validated, not changed.
             await _judge(info, name, partial(validation.validate_create, info, obj), write, write.size)
             write.warnings += writing.advice(info, obj, None)
             if may_create is not None:
@@ -211,11 +212,11 @@ class Writer:
         subresource: str = "",
         may_create: MayCreate | None = None,
     ) -> Written:
-        """`change` gets the object in `info`'s version and returns the new one, None for no change.
+        """Updates an object. `change` gets it in `info`'s version and returns the new object, or None for no change.
 
-        It may run several times: first with the cached object, then with the stored one if the cache was stale. With
-        `may_create`, an absent object is created from the result of `change` for an empty one; `may_create` checks that
-        right, since only the update was authorised.
+        `change` may run several times: first with the cached object, then with etcd's if the cache was stale. With
+        `may_create`, a missing object is created from `change({})`; `may_create` checks the create permission, since
+        only the update was authorized.
         """
 
         async def attempt(entry: CacheEntry | None) -> Written | None:
@@ -239,13 +240,14 @@ class Writer:
         return await self._swap(info, namespace, name, attempt, write)
 
     async def _swap(self, info: ResourceInfo, namespace: str, name: str, attempt: Attempt, write: Write) -> Written:
-        """Writes based on the cached object; if that was stale, tries again with the stored one.
+        """Writes based on the cached object; if that was stale, tries again with etcdd one.
 
-        `attempt` gets None for an absent object, and returns None if another write was faster. A refusal that is based
-        on the cached object is only raised if the store still has the same version.
+        `attempt` gets None for an absent object, and returns None if another write was faster. A rejection that is
+        based on the cached object is only raised if etcd still has the same version.
         """
         cache = self._feed.cache(info)
-        is_usable = not write.dry_run or await self._is_fresh(cache)  # no store refuses a dry run on an old state
+        # a dry run has no compare-and-swap to catch a stale object
+        is_usable = not write.dry_run or await self._is_fresh(cache)
         entry = cache.get(namespace if info.namespaced else "", name) if is_usable else None
         is_from_store = entry is None
         if entry is None:
@@ -267,20 +269,20 @@ class Writer:
         raise errors.modified(info.plural, info.group, name)
 
     async def _is_fresh(self, cache: ResourceCache) -> bool:
-        """Waits for the feed, but not for a conversion webhook."""
+        """Waits for the reflector, but not for a conversion webhook."""
         if cache.loaded:
             await self._feed.fresh()
         return self._feed.has_all(cache)
 
     async def latest(self, info: ResourceInfo, namespace: str, name: str) -> CacheEntry | None:
-        """The object as the store itself has it."""
+        """Reads an object from etcd, bypassing the cache. Returns None if it does not exist."""
         kv = await self._store.latest(info.key(namespace, name))
         return (await self._feed.cache(info).read_from([kv]))[0] if kv is not None else None
 
     async def _try_update(
         self, info: ResourceInfo, entry: CacheEntry, change: Change, write: Write, subresource: str
     ) -> Written | None:
-        """Returns None if another write was faster. Raises the refusals of admission and validation."""
+        """Returns None if another write was faster. Raises the rejections of admission and validation."""
         old = versions.from_stored(info, entry.copy())
         new = await change(old if write.replaces else versions.from_stored(info, entry.copy()))
         if new is None:
@@ -293,9 +295,9 @@ class Writer:
         size = max(write.size, len(entry.kept))
         new = await versions.decided(info, partial(_complete, new, old, subresource, write), size)
         await write.turn
-        asked, info = info, info.stable or info
+        requested_info, info = info, info.stable or info
         old = info.convert(old, info.api_version)
-        request = admission_request(Operation.UPDATE, asked, subresource, new, old, write)
+        request = admission_request(Operation.UPDATE, requested_info, subresource, new, old, write)
         if (seen_as := write.seen_as) is not None:
             request.subresource, request.kind = seen_as.subresource, seen_as.kind
             request.obj, request.old = seen_as.of(new), seen_as.of(old)
@@ -321,11 +323,11 @@ class Writer:
             if write.admit:
                 await self.admission.validate(request)
             new = _finished(info, new, request)
-            if asked.strategy.conversions and asked.api_version != info.storage_api_version:
+            if requested_info.strategy.conversions and requested_info.api_version != info.storage_api_version:
                 is_apply = write.patched and write.manage is None
                 if subresource == "status" or (is_apply and bare(new) == bare(old)):
-                    # The way through another version must not change the spec, such as an autoscaler's metrics.
-                    # Custom kinds have no `conversions` here: as upstream, they lose what that version lacks.
+                    # The way through another version must not change the spec, such as an autoscaler's metrics. Custom
+                    # resources have no `conversions` here: as upstream, they lose what that version lacks.
                     new = info.convert(new, info.storage_api_version)
                     take(new, entry.copy(), "spec")
             written = await self._replace(info, entry, new, write)
@@ -342,11 +344,11 @@ class Writer:
             return await self._remove(info, entry, cache.made(entry.key, own, entry.revision), write)
         if write.dry_run:
             return Written(cache.made(entry.key, own, entry.revision))
-        answer = encoding.with_revision(own, entry.revision)
+        new_data = encoding.with_revision(own, entry.revision)
         place, ttl, is_stale = cache.prefix + entry.key, self._ttl(info), entry.stale
-        is_same = await aside(partial(encoding.equal, answer, entry.data), len(answer))
+        is_same = await aside(partial(encoding.equal, new_data, entry.data), len(new_data))
         if is_same and info.custom is not None and info.custom.convert is not None:
-            # An entry that a webhook has converted does not tell in which version the store has the object.
+            # An entry that a webhook has converted does not tell in which version etcd has the object.
             is_stale = (kv := await self._store.latest(place)) is None or not encoding.equal(kv.value, value)
         if is_same and not is_stale and not await self._store.is_outdated(place):
             return await self._unchanged(info, entry)
@@ -355,7 +357,7 @@ class Writer:
         return Written(cache.written(entry.key, own, at, entry.lease)) if at else None
 
     async def _unchanged(self, info: ResourceInfo, entry: CacheEntry) -> Written | None:
-        """The answer to a request that changes nothing; None if that was judged by an old version."""
+        """Returns the result of a no-op write, or None if it was based on a stale object."""
         cache = self._feed.cache(info)
         is_fresh = await self._is_fresh(cache)
         current = cache.entries.get(entry.key) if is_fresh else await self.latest(info, entry.namespace, entry.name)
@@ -365,7 +367,8 @@ class Writer:
         if not write.dry_run:
             if not (at := await self._store.remove(f"{info.etcd_prefix}/{entry.key}", entry.revision)):
                 return None
-            if write.verb == "delete":  # as upstream, an update that removes an object answers with the old revision
+            # as upstream, an update that removes an object responds with the old revision
+            if write.verb == "delete":
                 final = final.at(at)
             side = self.sides.get(info.group_resource)
             if side and (settle := await side.prepare(None, entry.copy(), False)):
@@ -385,7 +388,7 @@ class Writer:
         return await self._swap(info, namespace, name, attempt, write)
 
     async def delete_unread(self, info: ResourceInfo, namespace: str, name: str, write: Write) -> None:
-        """Removes what nobody can read, unseen by admission. Raises StatusError 404, and 409 if it can be read."""
+        """Deletes a corrupt object without admission. Raises StatusError 404, or 409 if the object is readable."""
         key = info.key(namespace, name)
         found = await self._store.raw(key)
         if found is None:
@@ -421,8 +424,8 @@ class Writer:
             return Written(final, removed=decision.remove)
         if decision.remove and old["metadata"].get("deletionTimestamp") and deletion.has_ended(old):
             return await self._remove(info, entry, final, write)
-        # Also a pod that goes at once: by the mark a watcher tells it from one that only left its selection, and its
-        # kubelet hears that no grace period is left.
+        # Set deletionTimestamp even on a pod that is removed immediately: watchers use it to tell a deletion from a
+        # selector mismatch, and the kubelet learns that no grace period is left.
         try:
             at = await self._store.replace(cache.prefix + entry.key, value, entry.revision, 0, entry.lease)
         except RpcError:
@@ -443,9 +446,9 @@ class Writer:
 async def _stored(
     info: ResourceInfo, obj: Obj, write: Write, encoded: tuple[bytes, bytes], send: Callable[..., Awaitable[int]]
 ) -> tuple[int, bytes]:
-    """The revision, 0 if the store refused, and the object's bytes for the cache.
+    """Writes an object, and returns its revision (0 on a conflict) and its bytes for the cache.
 
-    An object that is too large for the store is sent again without managedFields; only server-side apply needs them.
+    An object too large for etcd is retried without managedFields; only server-side apply needs them.
     """
     value, own = encoded
     await write.turn
@@ -459,7 +462,7 @@ async def _stored(
 
 
 def _is_being_deleted(present: KeyValue | None) -> bool:
-    """As the store has it: the cache may not know yet."""
+    """Returns whether the object in etcd has a deletionTimestamp; the cache may not know yet."""
     with suppress(ValueError, TypeError, KeyError):  # it cannot be read
         return present is not None and bool(encoding.decode(present.value)["metadata"].get("deletionTimestamp"))
     return False
@@ -525,7 +528,9 @@ def _complete_changed(
 
 
 def _finished(info: ResourceInfo, obj: Obj, request: AdmissionRequest, is_new: bool = False) -> Obj:
-    """The judged object as it is stored: without what webhooks have added to custom ones against their schema."""
+    """Finalizes a validated object for storage, pruning fields that webhooks added to a custom resource against its
+    schema.
+    """
     writing.finish(info, obj, is_new)
     return info.custom.prune(obj) if request.changed and info.custom is not None else obj
 
@@ -533,7 +538,9 @@ def _finished(info: ResourceInfo, obj: Obj, request: AdmissionRequest, is_new: b
 def admission_request(
     operation: Operation, info: ResourceInfo, subresource: str, obj: Obj | None, old: Obj | None, write: Write
 ) -> AdmissionRequest:
-    """`info` is what the client has asked for, `obj` and `old` are in its stable version if there is one."""
+    """Builds the AdmissionRequest for a write to the requested `info`; `obj` and `old` are in its stable version, if
+    any.
+    """
     metadata = (obj or old or {}).get("metadata") or {}
     return AdmissionRequest(
         operation,

@@ -1,3 +1,5 @@
-"""Keeps the addresses and node ports of Services in order while the server runs: whatever is allocated belongs to one
-Service, and what a Service has is allocated. `upkeep.py` runs it; the decisions are in `findings.py`.
+"""The repair controller for Service cluster IPs and node ports.
+
+It ensures that every allocation belongs to one Service, and that everything a Service uses is allocated. `upkeep.py`
+runs the loop; `findings.py` detects the inconsistencies.
 """

@@ -1,6 +1,4 @@
-"""Decides what is wrong with the addresses and node ports of Services, in upstream's words: whether each cluster IP has
-the IPAddress of its name, and which node ports are taken.
-"""
+"""Detects inconsistencies between Services and their IPAddresses and node ports, with upstream's event messages."""
 
 import ipaddress
 import logging
@@ -25,7 +23,7 @@ SERVICES, ADDRESSES = require("v1", "services"), require("networking.k8s.io/v1",
 
 
 class Step(Enum):
-    """What is done about a finding, besides reporting it."""
+    """The repair to apply to an IPAddress, in addition to recording an Event."""
 
     NOTHING = "nothing"
     CREATE = "create the IPAddress"
@@ -46,7 +44,7 @@ class Finding(Struct, frozen=True):
 
 #: A Service is stored after its IPAddress, at the latest when its request times out.
 UNBORN_SECONDS = 60.0
-#: An address that a refused Service took is given back within this time.
+#: An address that a rejected Service took is given back within this time.
 REFUSED_SECONDS = 5.0
 
 #: Namespace and name of a Service, or the name of an IPAddress -> what is stored.
@@ -57,6 +55,7 @@ AddressOf = Callable[[str], Obj | None]
 def of_service(
     service: Obj, address_of: AddressOf, service_of: ServiceOf, networks: Sequence[Network]
 ) -> Iterator[Finding]:
+    """Yields a finding for each cluster IP that is out of range, or whose IPAddress is missing or wrong."""
     metadata = service["metadata"]
     me = (metadata["namespace"], metadata["name"])
     for address in addresses_of(service):
@@ -92,9 +91,9 @@ def of_service(
 
 
 def of_address(address: Obj, service: Obj | None, now: float) -> Finding | float | None:
-    """What is wrong with an IPAddress; or the seconds after which it can be judged; or None if it is right.
+    """Checks an IPAddress for leaks: returns a finding, the seconds after which to recheck, or None if it is fine.
 
-    `service` is the Service to which it refers. Addresses that the allocator does not manage are not checked.
+    `service` is the Service that it references. IPAddresses that the allocator does not manage are skipped.
     """
     metadata = address["metadata"]
     name = metadata["name"]
@@ -103,8 +102,10 @@ def of_address(address: Obj, service: Obj | None, now: float) -> Finding | float
     where = owner(address)
     if where is None:
         parent = address["spec"].get("parentRef") or {}
-        said = " ".join(parent.get(field) or "" for field in ("group", "resource", "namespace", "name"))
-        note = f"IPAddress {name} appears to have been modified, not referencing a Service &{{{said}}}: cleaning up"
+        reference = " ".join(parent.get(field) or "" for field in ("group", "resource", "namespace", "name"))
+        note = (
+            f"IPAddress {name} appears to have been modified, not referencing a Service &{{{reference}}}: cleaning up"
+        )
         return _wrong(address, "IPAddressNotAllocated", note)
     age = now - timestamps.parse(metadata["creationTimestamp"])
     if service is None:
@@ -113,9 +114,9 @@ def of_address(address: Obj, service: Obj | None, now: float) -> Finding | float
     if name in addresses_of(service):
         return None
     # A Service that was an ExternalName takes its addresses before it is stored, like a new one.
-    patience = UNBORN_SECONDS if (service.get("spec") or {}).get("type") == "ExternalName" else REFUSED_SECONDS
+    grace_seconds = UNBORN_SECONDS if (service.get("spec") or {}).get("type") == "ExternalName" else REFUSED_SECONDS
     note = f"IPAddress: {name} for Service {'/'.join(where)} has a wrong reference; cleaning up"
-    return patience - age if age < patience else _wrong(address, "IPAddressWrongReference", note)
+    return grace_seconds - age if age < grace_seconds else _wrong(address, "IPAddressWrongReference", note)
 
 
 def _wrong(address: Obj, reason: str, note: str) -> Finding:
@@ -154,7 +155,7 @@ class Ports(Struct, frozen=True):
 
 
 def judged(written: Set[int] | None, services: Iterable[Obj], ports: range, leaks: Mapping[int, int]) -> Ports:
-    """`written` has the ports that the store records as taken; None if it has no valid record."""
+    """Compares Services' node ports with `written`, the ports allocated in etcd (None if there is no valid bitmap)."""
     taken: set[int] = set()
     findings: list[Finding] = []
     for service in services:
@@ -204,7 +205,7 @@ class Events:
         self._told: OrderedDict[tuple[str, str, str], tuple[str, str]] = OrderedDict()
 
     async def tell(self, finding: Finding) -> None:
-        """Never fails: if the Event cannot be written, that is logged."""
+        """Records a Warning Event for a finding. A failure to write it is only logged."""
         log.warning("%s", finding.note)
         key = (finding.about["metadata"].get("uid") or "", finding.reason, finding.note)
         try:

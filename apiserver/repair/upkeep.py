@@ -1,6 +1,4 @@
-"""Looks at each Service and IPAddress when it changes, and at the node ports every few minutes, and mends what
-`findings.py` finds.
-"""
+"""The repair loop: checks Services and IPAddresses on change and node ports every few minutes; see `findings.py`."""
 
 import asyncio
 import logging
@@ -41,7 +39,7 @@ class Upkeep:
         self._owners: dict[str, Key] = {}
 
     async def run(self) -> None:
-        """Runs for ever."""
+        """Runs the cluster IP and node port repair loops forever."""
         self._objects.on_change(SERVICES, self._hear_service)
         self._objects.on_change(ADDRESSES, self._hear_address)
         async with asyncio.TaskGroup() as group:
@@ -143,7 +141,7 @@ class Upkeep:
                 log.info("the node ports: %s; trying again", error)
 
     async def mend_ports(self) -> None:
-        """Raises StatusError."""
+        """Reconciles the node port bitmap with the Services once. Raises StatusError."""
         found = findings.Ports(frozenset(), {}, ())
 
         async def judge(written: Set[int] | None) -> Iterable[int]:

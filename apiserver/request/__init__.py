@@ -1,1 +1,1 @@
-"""One request: its head, path, query and body, the form of its answer, and its metrics."""
+"""HTTP request handling: headers, path, query and body parsing, content negotiation, responses and metrics."""

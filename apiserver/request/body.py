@@ -10,7 +10,7 @@ from apiserver.aside import ASIDE_BYTES, aside
 from apiserver.request.exchange import Exchange
 from apiserver.request.head import JSON, PROTOBUF, YAML
 
-#: Upstream's limit for an object; the store accepts no more either.
+#: Upstream's limit for an object; etcd accepts no more either.
 MAX_BODY_BYTES = 3 * 1024 * 1024
 #: From this size on YAML is parsed on another thread: parsing it takes a hundred times as long as JSON.
 YAML_ASIDE_BYTES = 32 * 1024
@@ -18,13 +18,13 @@ T = TypeVar("T")
 
 
 def is_too_long(exchange: Exchange, limit: int = MAX_BODY_BYTES) -> bool:
-    """Whether the request itself says so."""
+    """Returns whether the request's Content-Length exceeds `limit` bytes."""
     declared = dict(exchange.scope["headers"]).get(b"content-length", b"")
     return declared.isdigit() and int(declared) > limit
 
 
 async def read(exchange: Exchange, limit: int = MAX_BODY_BYTES) -> bytes:
-    """Raises StatusError 413 as soon as the body is too long, without reading the rest."""
+    """Reads the request body, decompressing gzip. Raises StatusError 413 as soon as it exceeds `limit` bytes."""
     if (exchange.sink is None or exchange.sink.more_body) and is_too_long(exchange, limit):
         raise errors.too_large(limit)
     parts: list[bytes] = []

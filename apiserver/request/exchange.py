@@ -1,4 +1,4 @@
-"""One HTTP request on its way through the server, and the ways to answer it."""
+"""The state of one HTTP request, and the methods that write its response."""
 
 import asyncio
 import gzip
@@ -21,10 +21,10 @@ from serving.cohorts import AT_ONCE, NEXT_TURN
 COMPRESS_FROM_BYTES = 128 * 1024
 #: From here on compression is moved off the loop's thread.
 COMPRESS_ASIDE_BYTES = 1024 * 1024
-#: An answer in pieces that is no longer than this is sent as one: the pods of most nodes, for example.
+#: A response in pieces that is no longer than this is sent as one: the pods of most nodes, for example.
 PIECE_BYTES = 256 * 1024
 MAX_WARNINGS_BYTES = 4096
-#: Clients in Python refuse answers with more than a hundred headers.
+#: Clients in Python reject responds with more than a hundred headers.
 MAX_WARNINGS = 80
 Header = tuple[bytes, bytes]
 NO_PAGE = b"404 page not found\n"
@@ -34,6 +34,8 @@ COMPRESSED: tuple[Header, ...] = ((b"content-encoding", b"gzip"), (b"vary", b"Ac
 
 
 class Exchange:
+    """One HTTP request and its response, on top of ASGI."""
+
     def __init__(self, scope: Scope, receive: Receive, send: Send) -> None:
         self.scope = scope
         self.receive = receive
@@ -53,21 +55,21 @@ class Exchange:
         self.started = False
         self.audit_id = ""
         self.body_size = 0
-        #: Bytes of the answer's body as they are sent; streams are not measured.
+        #: Bytes of the response's body as they are sent; streams are not measured.
         self.size = 0
-        #: Headers of flow control, on every answer.
+        #: Headers of flow control, on every response.
         self.marks: tuple[Header, ...] = ()
         #: Fields that the body sends empty and the object stores as null, with their places.
         self.emptied: Sequence[tuple[Any, Any]] = ()
-        #: Called when the answer's head is sent: a watch is not counted as work any more from then on.
+        #: Called when the response's head is sent: a watch is not counted as work any more from then on.
         self.on_begin: Callable[[], None] | None = None
-        #: The connection itself, for code that sends often and checks `is_paused`; None for answers in another form.
+        #: The connection itself, for code that sends often and checks `is_paused`; None for responses in another form.
         self.sink: Any = scope["extensions"].get("skiff.answer") if "extensions" in scope else None
         #: Awaited between two steps, it lets other requests take the last one, too; see `serving.cohorts`.
         self.turn = NEXT_TURN if self.sink is not None and self.sink.cohort else AT_ONCE
 
     def choose(self, watch: bool = False, tables: bool = True, listed: bool = False) -> Representation:
-        """Chooses the representation of the answer. Raises StatusError 406."""
+        """Negotiates the response format from the Accept header. Raises StatusError 406."""
         self.representation = self.request_head.representation(watch, tables and self.has_tables, listed)
         return self.representation
 
@@ -88,19 +90,19 @@ class Exchange:
         return {}
 
     def note_object(self, obj: dict[str, Any]) -> None:
-        """Notes the object in the request's body."""
+        """Records the request's object for the audit log. Does nothing unless auditing overrides it."""
 
     def note_patch(self, body: bytes) -> None:
-        """Notes a patch in JSON, which is not an object."""
+        """Records a JSON patch body for the audit log. Does nothing unless auditing overrides it."""
 
-    # -- Answers
+    # -- Responses
 
     def answer_through(self, send: Send, receive: Receive) -> None:
-        """From here on, answers are sent in another form, such as messages, and not to the connection itself."""
+        """Routes the response through other ASGI callables, such as a WebSocket's, instead of the connection."""
         self.send, self.receive, self.sink = send, receive, None
 
     def standing_headers(self) -> list[Header]:
-        """Headers that every answer has."""
+        """Returns the headers that every response has."""
         self.audit_id = self.audit_id or self.headers.get("audit-id", "") or uuid4()
         return [(b"audit-id", self.audit_id.encode("latin-1")), _NO_CACHE, *self.marks]
 
@@ -118,6 +120,7 @@ class Exchange:
     async def answer(
         self, status: int, body: bytes, content_type: str = JSON, extra: Iterable[Header] = (), compress: bool = True
     ) -> None:
+        """Sends a complete response, gzipped if it is large and the client accepts that."""
         headers = self.head(content_type, extra)
         if compress and len(body) >= COMPRESS_FROM_BYTES and self.takes_gzip:
             if len(body) >= COMPRESS_ASIDE_BYTES:
@@ -135,13 +138,13 @@ class Exchange:
         await self.send({"type": "http.response.body", "body": b"" if self.method == "HEAD" else body})
 
     async def answer_parts(self, status: int, pieces: Iterator[bytes], size: int | None = None) -> None:
-        """Sends JSON in pieces. Each is made when the client has room for it, and in its own turn of the event loop.
+        """Streams a JSON response, producing one chunk per event-loop iteration, as fast as the client reads.
 
-        If their total `size` is unknown, all pieces are made before the answer begins.
+        If the total `size` is unknown, all chunks are produced before the response starts.
         """
         if self.representation.media_type == YAML or size is None:
-            made = await _all(pieces)
-            pieces, size = iter(made), sum(map(len, made))
+            chunks = await _all(pieces)
+            pieces, size = iter(chunks), sum(map(len, chunks))
         if self.representation.media_type == YAML:
             await self.answer(status, await asyncio.to_thread(as_yaml, b"".join(pieces)), YAML)
             return
@@ -170,7 +173,7 @@ class Exchange:
         await self.send({"type": "http.response.body", "body": rest})
 
     def push(self, data: bytes) -> bool:
-        """Writes more of an answer at once. Returns False if only `send` can, which waits for the client."""
+        """Writes a response chunk without blocking. Returns False if the caller must await `send` instead."""
         if self.sink is None or self.sink.is_paused:
             return False
         self.sink.stream(data)
@@ -184,9 +187,9 @@ class Exchange:
         await self.send({"type": "http.response.start", "status": status, "headers": list(headers)})
 
     async def answer_json(self, status: int, data: bytes, extra: Iterable[Header] = ()) -> None:
-        """`data` is JSON, and is converted to the form that the client wants.
+        """Sends the JSON `data`, converted to the negotiated format.
 
-        JSON for programs ends with a line break, as from upstream's encoder, since clients print the body as it is.
+        Compact JSON ends with a newline, as upstream's does, since clients print the body as it is.
         """
         shape = self.representation
         if shape.media_type == YAML:
@@ -212,15 +215,17 @@ class Exchange:
             raise StatusError(406, "NotAcceptable", "this is a single object: ask for PartialObjectMetadata")
 
     async def answer_no_page(self) -> None:
-        """Answers 404 for paths outside the API; clients print a sentence of their own for it."""
+        """Sends the plain-text 404 for an unknown non-resource path; clients print their own message for it."""
         await self.answer(404, NO_PAGE, TEXT, [(b"x-content-type-options", b"nosniff")])
 
     async def refuse(self, error: StatusError) -> None:
+        """Sends an error as a Status object."""
         if error.code == 406:
-            if not self.representation.transform:  # with one, the media type was good and the resource has answered
+            # with a transform, the media type was acceptable and the handler has run
+            if not self.representation.transform:
                 self.warnings.clear()
             self.representation = PLAIN
-        if self.representation is PLAIN:  # refused before a form was chosen
+        if self.representation is PLAIN:  # rejected before a form was chosen
             self.representation = Representation(pretty=self.request_head.wants_pretty)
         extra: list[Header] = []
         if error.retry_after:
@@ -229,11 +234,11 @@ class Exchange:
 
 
 async def _all(pieces: Iterator[bytes]) -> list[bytes]:
-    made = []
+    chunks = []
     for piece in pieces:
-        made.append(piece)
+        chunks.append(piece)
         await next_turn()
-    return made
+    return chunks
 
 
 def as_yaml(data: bytes) -> bytes:

@@ -1,6 +1,6 @@
-"""The parsed head of a request: its path, credentials and the wanted form of the answer.
+"""Parses the request line and headers: verb and resource, credentials and the negotiated response format.
 
-If a client sends the same head again, it is not parsed again: `serving/protocol.py` returns the earlier result.
+Identical heads from a client are parsed only once: `serving/protocol.py` returns the cached result.
 """
 
 from base64 import b64decode
@@ -26,7 +26,7 @@ TOKEN_PROTOCOL = "base64url.bearer.authorization.k8s.io."
 
 
 class RequestHead:
-    """Shared by all requests with the same head: never change it."""
+    """The parsed request line and headers. Shared by all identical requests, so never modify it."""
 
     def __init__(self, scope: Scope) -> None:
         headers = join_fields(scope["headers"], "\n")
@@ -48,7 +48,7 @@ class RequestHead:
         self._forms: dict[tuple[bool, ...], Representation] = {}
         #: The field manager that managedFields records for this request.
         self.manager = self.query.get("fieldManager", "") or managed.default_manager(headers.get("user-agent", ""))
-        #: The function that answers such requests; the first request sets it.
+        #: The cached handler for this request head, set by the first request.
         self.route: Route | None = None
         #: Where such requests are counted; set by the first one.
         self.series: Series | None = None
@@ -66,12 +66,12 @@ class RequestHead:
     @property
     def wants_pretty(self) -> bool:
         """Whether to indent JSON: with `?pretty`, or for browsers, curl and wget."""
-        if asked := self.query.get("pretty"):
-            return asked in ("1", "t", "T", "true", "TRUE", "True")
+        if pretty := self.query.get("pretty"):
+            return pretty in ("1", "t", "T", "true", "TRUE", "True")
         return self.headers.get("user-agent", "").startswith(("curl", "Wget", "Mozilla/5.0"))
 
     def representation(self, watch: bool, tables: bool, listed: bool) -> "Representation":
-        """Raises StatusError 406."""
+        """Returns the response format negotiated from the Accept header. Raises StatusError 406."""
         found = self._forms.get((watch, tables, listed))
         if found is None:
             accept = self.headers.get("accept", "").replace("\n", ",")
@@ -104,7 +104,7 @@ def websocket_token(headers: dict[str, str]) -> str | None:
 def without(
     headers: Iterable[tuple[bytes, bytes]], names: frozenset[bytes], prefixes: tuple[bytes, ...], protocol: str
 ) -> list[tuple[bytes, bytes]]:
-    """The headers that do not have these names, nor begin so, and no WebSocket subprotocol with this prefix."""
+    """Removes headers by name or prefix, and WebSocket subprotocols that start with `protocol`."""
     kept = []
     for name, value in headers:
         lower = name.lower()
@@ -120,7 +120,7 @@ def without(
 
 
 class Route(NamedTuple):
-    """The result of `dispatch` for a head; valid as long as the catalog does not change."""
+    """The cached handler and resource for a request head; valid until the served resources change."""
 
     generation: int
     handler: Callable[..., Awaitable[None]]
@@ -135,7 +135,9 @@ _MAX_NAME_SELECTOR = 4096
 
 
 class RequestTarget(Struct):
-    """`resource` is empty for paths outside the API; `verb` is then the method in lower case."""
+    """The verb and resource of a request. For non-resource URLs, `resource` is empty and `verb` the
+    lower-case method.
+    """
 
     path: str
     verb: str
@@ -185,7 +187,9 @@ def _resource(
 
 
 def selected_name(field_selector: str) -> str:
-    """The one name that the selector `metadata.name=x` allows: a user may have rights for that name only."""
+    """Returns x for a field selector with `metadata.name=x`, otherwise "". A user may be authorized for
+    that name only.
+    """
     if "metadata.name" not in field_selector or len(field_selector) > _MAX_NAME_SELECTOR:
         return ""
     try:
@@ -210,7 +214,9 @@ _TRANSFORMS = ("Table", "PartialObjectMetadata", "PartialObjectMetadataList")
 
 
 class Representation(Struct, frozen=True):
-    """`transform` is the kind that the client wants instead of the object itself, in `meta.k8s.io/<version>`."""
+    """A negotiated response format. `transform` is the `meta.k8s.io` kind, such as Table, to send instead of the
+    object.
+    """
 
     media_type: str = JSON
     transform: str = ""
@@ -227,10 +233,10 @@ PLAIN = Representation()
 def negotiate(
     accept: str, *, watch: bool = False, pretty: bool = False, tables: bool = True, listed: bool = False
 ) -> Representation:
-    """The first clause of the header that the server can fulfil. Raises StatusError 406.
+    """Picks the response format for an Accept header. Raises StatusError 406 if none is supported.
 
-    `tables` is False for answers that are not stored objects (reviews, tokens) and so have no columns; `listed` is True
-    on the paths of lists, where watches are served, too.
+    `tables` is False for virtual resources (reviews, tokens), which have no columns. `listed` is True on collection
+    paths, which also serve watches.
     """
     if not accept:
         return Representation(pretty=pretty)
@@ -270,7 +276,7 @@ def _known(transform: str, parameters: dict[str, str]) -> bool:
 
 
 def clauses(accept: str) -> list[tuple[str, float, dict[str, str]]]:
-    """What an `Accept` header names, with quality and parameters; the most wanted first."""
+    """Parses an Accept header into (media type, quality, parameters), highest quality first."""
     found = []
     for clause in accept.split(","):
         media, *rest = (part.strip() for part in clause.split(";"))

@@ -37,11 +37,12 @@ WAITED: ContextVar[float] = ContextVar("waited", default=0.0)
 
 
 def waited(seconds: float) -> None:
+    """Excludes time spent in webhooks or queues from the current request's SLI latency."""
     WAITED.set(WAITED.get() + seconds)
 
 
 class Series:
-    """Requests whose labels are equal except for the status code."""
+    """The metrics of all requests that share their labels, apart from the status code."""
 
     __slots__ = ("codes", "is_read", "own", "seconds", "sizes", "whole")
 
@@ -49,7 +50,7 @@ class Series:
         self.codes: dict[int, int] = {}
         self.seconds = Distribution(SECONDS)
         self.is_read = verb in ("GET", "LIST")
-        #: Sizes of the answers to reads, or of the bodies of writes.
+        #: Sizes of the responses to reads, or of the bodies of writes.
         self.sizes = Distribution(BYTES) if self.is_read else Distribution(BODY_BYTES) if verb in _WRITES else None
         self.whole: Distribution | None = None
         #: Only for requests that waited for others: their total duration, and the duration without waiting.
@@ -62,7 +63,7 @@ class Series:
         self.own.observe(max(0.0, seconds - waited))
 
     def level(self) -> tuple[Sequence[float], Sequence[int], float]:
-        """Bounds, counts and sum of the seconds that count for service levels."""
+        """Returns bucket bounds, counts and sum of the SLI latency, which excludes webhook and queue time."""
         counts, total = list(self.seconds.counts), self.seconds.sum
         if self.whole is not None and self.own is not None:
             counts = [a - b + c for a, b, c in zip(counts, self.whole.counts, self.own.counts, strict=True)]

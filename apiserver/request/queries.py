@@ -24,13 +24,13 @@ _KINDS = {"create": "CreateOptions", "update": "UpdateOptions", "patch": "PatchO
 
 
 def refuse(kind: str, found: Sequence[FieldError]) -> None:
-    """Raises StatusError 422 if `found` is not empty."""
+    """Raises StatusError 422 for the options `kind` if there are any field errors."""
     if found:
         raise errors.invalid("meta.k8s.io", kind, "", found)
 
 
 def whole_number(text: str) -> int:
-    """Raises StatusError 400 if Go's ParseInt would refuse the text."""
+    """Parses an int64 like Go's strconv.ParseInt. Raises StatusError 400."""
     digits = text[1:] if text[:1] in ("+", "-") else text
     why = "invalid syntax"
     if digits.isascii() and digits.isdigit():
@@ -42,12 +42,12 @@ def whole_number(text: str) -> int:
 
 
 def number_of(exchange: Exchange, name: str) -> int | None:
-    """None if absent; an empty value is an error."""
+    """Returns an integer query parameter, or None if it is absent. An empty value is an error."""
     return whole_number(exchange.query[name]) if name in exchange.query else None
 
 
 def time_limit(exchange: Exchange) -> float:
-    """The client's time limit in seconds; 0 if it gives none. Raises StatusError 400."""
+    """Returns the `timeout` query parameter in seconds, or 0 if it is absent. Raises StatusError 400."""
     text = exchange.query.get("timeout", "")
     try:
         return durations.nanoseconds(text) / durations.SECOND if text else 0
@@ -100,7 +100,10 @@ _NOTHING = ListOptions()
 
 
 def list_options(exchange: Exchange, select: Callable[[], object], watch: bool = False) -> ListOptions:
-    """Raises StatusError 400 and 422. Errors that `select` finds in selectors come before errors about revisions."""
+    """Parses and validates ListOptions. Raises StatusError 400 or 422.
+
+    Selector errors raised by `select` take precedence over resourceVersion errors.
+    """
     query = exchange.query
     if not query:
         return _NOTHING
@@ -126,7 +129,7 @@ def list_options(exchange: Exchange, select: Callable[[], object], watch: bool =
 
 
 def read_selectors(query: Mapping[str, str]) -> tuple[Selector, FieldSelector]:
-    """Raises StatusError 400."""
+    """Parses the labelSelector and fieldSelector parameters. Raises StatusError 400."""
     try:
         return parse_labels(query.get("labelSelector", "")), parse_fields(query.get("fieldSelector", ""))
     except ValueError as error:
@@ -168,7 +171,7 @@ def _watch_problems(match: str, continuing: str, initial: bool | None) -> list[F
 
 
 def revision_of(exchange: Exchange, is_list: bool = False) -> int | None:
-    """The `resourceVersion` of a read, None if absent. Raises StatusError, whose words depend on what is asked."""
+    """Parses the resourceVersion parameter; None if absent. Raises StatusError 400, worded differently for lists."""
     text = exchange.query.get("resourceVersion", "")
     if not text:
         return None

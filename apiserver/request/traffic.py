@@ -1,8 +1,7 @@
-"""Who asks the apiserver for what, as it happens: GET /debug/traffic, which the dashboard's map draws.
+"""Serves `GET /debug/traffic`: a live record of requests and watches by client, for the dashboard's map.
 
-Requests are only noted while somebody looks. The first question switches the notes on; they end by themselves when no
-further question comes. Objects are not named: the notes say no more than `/metrics`, apart from the clients' names.
-Those who may read a path of this name can see them (`nonResourceURLs`).
+Recording starts with the first poll and stops when polling does. Object names are omitted, so it reveals no more than
+`/metrics`, apart from client names. Access is granted through `nonResourceURLs`.
 """
 
 from collections import Counter, deque
@@ -17,11 +16,11 @@ from apiserver.storage.watchers import Watcher
 from component_base.clock import Clock
 
 PATH = "/debug/traffic"
-#: After the last question, requests are noted for this time.
+#: Recording continues for this long after the last poll.
 LOOK_SECONDS = 10.0
 #: Notes that are kept; older ones are dropped, and their number tells the reader so.
 MAXIMUM_NOTES = 2000
-#: Clients whose watches an answer lists; `others` counts those that were left out.
+#: Clients whose watches a response lists; `others` counts those that were left out.
 MAXIMUM_CLIENTS = 300
 
 #: The user's name, and the program as its user agent names it.
@@ -40,7 +39,7 @@ class Traffic:
         self._watches: dict[Watcher, tuple[Client, str]] = {}
 
     def asked(self, exchange: Exchange, seconds: float) -> None:
-        """Notes an answered request. Call it only if `is_on`."""
+        """Records a completed request. Call it only if `is_on`."""
         target = exchange.target
         if target.verb != "watch" and target.path != PATH:
             self._note(client_of(exchange), target.verb, subject(target), exchange.status, seconds)
@@ -70,7 +69,7 @@ class Traffic:
         await exchange.answer_object(200, self.report(exchange.query.get("after", "0")))
 
     def report(self, after: str) -> dict[str, Any]:
-        """The open watches, and what has happened since the note number `after`. Raises StatusError 400."""
+        """Returns the open watches and the records with sequence numbers above `after`. Raises StatusError 400."""
         if not after.isascii() or not after.isdigit() or len(after) > 18:
             raise errors.bad_request("after must be the number of the last note that you have seen, 0 at first")
         self._until = self._clock.monotonic() + LOOK_SECONDS
@@ -96,7 +95,9 @@ def client_of(exchange: Exchange) -> Client:
 
 
 def subject(target: RequestTarget) -> str:
-    """`pods`, `pods/status`, `deployments.apps`; for paths outside the API their first part."""
+    """Returns a request's resource, such as `pods/status` or `deployments.apps`, or a non-resource path's first
+    segment.
+    """
     if not target.resource:
         return "/" + target.path.strip("/").partition("/")[0]
     name = f"{target.resource}.{target.group}" if target.group else target.resource

@@ -1,5 +1,5 @@
-"""Stores objects in etcd with upstream's keys, caches them in memory, and serves watches from the cache.
+"""The storage layer: objects in etcd under upstream's keys, and the watch cache that serves reads and watches.
 
-`feed.py` follows the store and keeps a `cache.py` for each resource. `listing.py` reads from it, `watchers.py` sends
-its changes to all watches, and `store.py` writes to etcd.
+`feed.py` lists and watches etcd to fill one `cache.py` per resource. `listing.py` serves lists from it, `watchers.py`
+fans its changes out to watches, and `store.py` writes to etcd.
 """

@@ -1,6 +1,6 @@
-"""All objects of one resource in memory, as encoded bytes with their indexed fields, and the recent changes.
+"""The watch cache: all objects of one resource as JSON bytes with indexed fields, plus a window of recent changes.
 
-Everything here runs on the event loop's thread and never waits: the feed applies changes, requests read.
+Everything here runs on the event loop and never blocks: the reflector applies changes and requests read.
 """
 
 import logging
@@ -31,11 +31,12 @@ WINDOW_SECONDS = 75.0
 WINDOW_BYTES = 256 * 1024
 OLD_SECONDS = 300.0
 OLD_BYTES = WINDOW_BYTES // 4
-#: A resource with more objects than this has those compressed that do not change, each worker having a copy of all.
-#: At most so many neighbours share a model. zlib looks back for 32 KB, so larger objects would not find theirs.
+#: Above PACK_ABOVE objects, unchanging entries are compressed, since every worker caches all of them. Up to
+#: PACKED_TOGETHER neighbours share a compression dictionary. zlib's window is 32 KB, so larger objects would not
+#: benefit.
 PACK_ABOVE, PACKED_TOGETHER, PACKED_BYTES = 20_000, 32, 30_000
 
-#: Why an object cannot be read whose version its definition no longer has; only that kind's users have to know.
+#: The error for a custom resource stored in a version that its CRD no longer has. It affects only that resource.
 LOST = "request to convert CR from an invalid group/version: "
 ADDED, MODIFIED, DELETED = "ADDED", "MODIFIED", "DELETED"
 Shown = Callable[[Obj], Obj]
@@ -89,7 +90,9 @@ class CacheEntry(Struct, gc=False, eq=False):
         return (self.summary.fields or self.fields).get(name)
 
     def hinted(self, kind: str, name: str) -> str | None:
-        """The value of a label or a field (`kind`), which is compared with the value of a hint; None if absent."""
+        """Returns the value of a label or field (`kind` is "label" or "field") for indexing, or None if
+        it is absent.
+        """
         return self.summary.labels.get(name) if kind == "label" else self.field(name)
 
     def shared(self) -> Obj:
@@ -107,12 +110,12 @@ class CacheEntry(Struct, gc=False, eq=False):
         return encoding.decode(self.data)
 
     def part(self, shown: Shown) -> bytes:
-        """Like `data`, but only what is `shown`, which must always be the same. It is kept: all nodes ask for it."""
+        """Returns the JSON of the projection `shown`. Cached, since all nodes request it, so `shown` must not vary."""
         self._part = self._part or encoding.with_revision(encoding.for_storage(shown(self.peek())), self.revision)
         return self._part
 
     def at(self, revision: int) -> "CacheEntry":
-        """The same state with the revision at which it was deleted, or has left a view."""
+        """Returns a copy with the resourceVersion at which the object was deleted or stopped matching a selector."""
         return CacheEntry(self.key, encoding.replace_revision(self.data, revision), revision, self.summary)
 
 
@@ -188,10 +191,11 @@ def initializing(why: str) -> errors.StatusError:
 
 
 class ResourceCache:
-    """`prefix` is the collection's key with its slash; the rest of the key, `[namespace/]name`, identifies an entry.
+    """The watch cache of one resource. `prefix` is its etcd key prefix, with the slash; entries are keyed
+    `[namespace/]name`.
 
-    `prepare` converts a stored value to the entry's, for example to another version. If nothing changes, it must return
-    the same object, not a copy: `Entry.stale` is decided by identity.
+    `prepare` transforms a stored value, for example to another version. If nothing changes, it must return the same
+    object rather than a copy, because `CacheEntry.stale` is determined by identity.
     """
 
     def __init__(self, prefix: str, indexer: Indexer, prepare: Callable[[bytes], bytes] | None = None) -> None:
@@ -208,7 +212,7 @@ class ResourceCache:
         #: Nothing has changed here after this revision.
         self.revision = 0
         self.loaded = False
-        #: Whether it has each change as soon as the feed has.
+        #: Whether it has each change as soon as the reflector has.
         self.is_in_step = True
         self._loaded_at = 0
         #: `pack` has tried all entries up to the first revision, and will next try those up to the second.
@@ -221,7 +225,7 @@ class ResourceCache:
         self.memo: dict[Hashable, Any] = {}
         self._lookups: dict[tuple[str, str], Lookup] = {}
         self._expected: dict[str, CacheEntry] = {}
-        #: Why the values of these keys cannot be decrypted. As long as there are any, lists and watches are refused:
+        #: Why the values of these keys cannot be decrypted. As long as there are any, lists and watches are rejected:
         #: readers would believe that these objects were deleted. What was known of them before stays in `entries`.
         self.unreadable: dict[str, str] = {}
         self._found_unreadable: dict[str, str] = {}
@@ -232,13 +236,15 @@ class ResourceCache:
         return lambda: self._listeners.remove(listener)
 
     def made(self, key: str, value: bytes, revision: int, lease: int = 0, *, stale: bool = False) -> CacheEntry:
-        """The entry for a stored value in the entries' version; revision 0 is that of a dry run."""
+        """Builds a cache entry from a value in the cache's API version. Revision 0 means a dry run."""
         data = encoding.with_revision(value, revision) if revision else value
         return CacheEntry(key, data, revision, self.indexer.summary(value), lease, stale)
 
     def written(self, key: str, value: bytes, revision: int, lease: int = 0) -> CacheEntry:
-        """The entry of what this apiserver has just written, so that `apply` need not decode it again when its event
-        arrives; that may have been faster than the store's answer.
+        """Returns the entry for a value that this apiserver just wrote, and keeps it so that `apply` need not decode
+        it.
+
+        The watch event may already have arrived before etcd's response.
         """
         present: CacheEntry | None = self.entries.get(key)
         if present is not None and present.revision == revision:
@@ -248,16 +254,16 @@ class ResourceCache:
             self._expected[key] = entry
         return entry
 
-    # -- Called by the feed
+    # -- Called by the reflector
 
     def read(self, page: Iterable[Item]) -> Sequence[Item | CacheEntry]:
-        """Makes the entries for one page of the data for `load`. Between pages other tasks can run."""
-        made = (entry for item in page if (entry := self._entry(*item)) is not None)
+        """Decodes one page of a list from etcd into entries for `load`. Other tasks can run between pages."""
+        entries = (entry for item in page if (entry := self._entry(*item)) is not None)
         # The revision alone does not tell: a store that was set back gives it out again.
-        return [known if (known := self.entries.get(one.key, one)).data == one.data else one for one in made]
+        return [known if (known := self.entries.get(one.key, one)).data == one.data else one for one in entries]
 
     def begin_again(self) -> None:
-        """The feed reads the collection once more: `load` will repeat the events that arrive until then."""
+        """Starts a relist: watch events are buffered from now on, and `load` replays them."""
         self.is_read_again = True
         self._pending.clear()
 
@@ -267,8 +273,8 @@ class ResourceCache:
         `began`, if known, is the revision after which nothing has changed up to `revision`.
         """
         old, self.entries = self.entries, SortedDict()
-        made = (item if isinstance(item, CacheEntry) else self._entry(*item) for item in items)
-        fresh = {entry.key: entry for entry in made if entry is not None}
+        entries = (item if isinstance(item, CacheEntry) else self._entry(*item) for item in items)
+        fresh = {entry.key: entry for entry in entries if entry is not None}
         self.unreadable, self._found_unreadable = self._found_unreadable, {}
         fresh.update((key, old[key]) for key in self.unreadable if key in old)
         self.entries.update(fresh)
@@ -301,7 +307,7 @@ class ResourceCache:
                 self._tell(Change(DELETED, previous, previous, revision, now))
 
     def apply(self, key: str, value: bytes | None, revision: int, lease: int, now: float) -> None:
-        """Applies one event of the store; `value` is None for a deletion."""
+        """Applies one etcd watch event; `value` is None for a deletion."""
         if self.is_read_again or not self.loaded:
             self._pending.append((key, value, revision, lease, now))
         if revision <= self._loaded_at or not self.loaded:
@@ -396,7 +402,7 @@ class ResourceCache:
         return list(values) if self._prepare is None else [self._prepare(value) for value in values]
 
     async def read_from(self, kvs: Sequence[KeyValue]) -> list[CacheEntry]:
-        """The entries for what was read from the store itself. Raises StatusError 500 for what cannot be read."""
+        """Converts key-values read directly from etcd to entries. Raises StatusError 500 for an unreadable value."""
         found = []
         for kv, value in zip(kvs, await self.native([kv.value for kv in kvs]), strict=True):
             if value.startswith(UNREADABLE):
@@ -408,9 +414,9 @@ class ResourceCache:
     # -- Called by requests
 
     def at(self, revision: int) -> int:
-        """The revision up to which this cache is complete, once the feed has delivered `revision`.
+        """Returns the revision up to which this cache is complete, given that the reflector has delivered `revision`.
 
-        Here they are equal; a `ConvertedCache`, which waits for webhooks, can be behind.
+        Here the two are equal; a `ConvertedCache`, which waits for webhooks, can lag.
         """
         return revision
 
@@ -449,7 +455,7 @@ class ResourceCache:
         return map(self.entries.__getitem__, keys)
 
     def count(self, namespace: str, after: str = "") -> int:
-        """How many entries `within` has, without a look at them."""
+        """Returns the number of entries that `within` would yield, without iterating over them."""
         end = self.entries.bisect_left(f"{namespace}0") if namespace else len(self.entries)
         return int(end - self.entries.bisect_right(after or (namespace and f"{namespace}/")))
 
@@ -463,7 +469,7 @@ class ResourceCache:
         return found
 
     def size(self, namespace: str) -> tuple[int, int]:
-        """The total bytes of a namespace's entries ("" for all), and how many of them say kinds and versions."""
+        """Returns the total bytes of a namespace's entries ("" for all), and the bytes taken by kind and apiVersion."""
         found: tuple[int, int] | None = self.memo.get(("size", namespace))
         if found is None:
             found = total(self.whole(namespace))
@@ -472,7 +478,7 @@ class ResourceCache:
         return found
 
     def hinted(self, namespace: str, after: str, hint: Hint) -> Iterator[CacheEntry]:
-        """Like `within`, but only entries with one of the hint's values."""
+        """Iterates like `within`, but narrowed by a label or field index to the values in `hint`."""
         kind, name, values = hint[0], hint[1], set(hint[2:])
         if kind == "field" and name == "metadata.name":
             if not namespace and "/" in next(iter(self.entries), "/"):

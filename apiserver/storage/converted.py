@@ -1,8 +1,8 @@
-"""The cache of one version of a custom kind whose versions are converted by a webhook.
+"""The watch cache for one version of a custom resource that uses a conversion webhook.
 
-A cache never waits, but a webhook takes time. Events from the feed are therefore queued here, converted in order and in
-batches, and then applied. Requests that need a certain revision wait for that (`Feed.reached`); all others get the
-revision that is applied (`at`).
+A cache never blocks, but a webhook takes time, so the reflector's events are queued, converted in order and in batches,
+and then applied. Requests for a specific revision wait for it (`Feed.reached`); others get the last applied revision
+(`at`).
 """
 
 import asyncio
@@ -25,9 +25,9 @@ BATCH = 200
 
 
 class ConvertedCache(ResourceCache):
-    """`convert` converts stored values to this version; `give_up` is called when that has failed.
+    """A watch cache that passes stored values through the asynchronous `convert`, and calls `give_up` if that fails.
 
-    After a failure the cache is discarded: its watches end, and the feed makes a new cache for the next request.
+    A failed cache is discarded: its watches end, and the reflector creates a new one on the next request.
     """
 
     def __init__(self, prefix: str, indexer: Indexer, convert: Convert, give_up: GiveUp) -> None:
@@ -42,7 +42,7 @@ class ConvertedCache(ResourceCache):
     async def native(self, values: Sequence[bytes]) -> list[bytes]:
         return await self._convert(values)
 
-    # -- Called by the feed
+    # -- Called by the reflector
 
     def read(self, page: Iterable[Item]) -> Sequence[Item | CacheEntry]:
         return list(page)

@@ -30,6 +30,7 @@ def decode(data: bytes) -> Obj:
 
 
 def for_storage(obj: Obj) -> bytes:
+    """Encodes an object for etcd: kind, apiVersion and metadata first, without resourceVersion and selfLink."""
     metadata = obj["metadata"]
     if "resourceVersion" in metadata or "selfLink" in metadata:
         metadata = metadata | {"resourceVersion": None, "selfLink": None}
@@ -40,7 +41,7 @@ def for_storage(obj: Obj) -> bytes:
 
 
 def with_revision(value: bytes, revision: int) -> bytes:
-    """The stored value with its resourceVersion. Values from programs with another order of fields are encoded anew."""
+    """Inserts the resourceVersion into a stored value. A value with another field order is re-encoded first."""
     match = _HEAD.match(value)
     if match is None:
         value = for_storage(decode(value))
@@ -52,7 +53,7 @@ def with_revision(value: bytes, revision: int) -> bytes:
 
 
 def equal(one: bytes, other: bytes) -> bool:
-    """Whether both have the same contents. The order of members does not count, since each client has its own."""
+    """Returns whether two JSON documents are equal, ignoring key order, which differs between clients."""
     # The low half of Adler-32 is the sum of the bytes, in any order. It tells most renewed Leases apart.
     if one == other or len(one) != len(other) or (zlib.adler32(one) - zlib.adler32(other)) & 0xFFFF:
         return one == other
@@ -76,7 +77,9 @@ def replace_revision(data: bytes, revision: int) -> bytes:
 
 
 class Packed(Struct, gc=False, frozen=True):
-    """An object's bytes, compressed by what they have in common with `like`. `len` is that of the plain bytes."""
+    """An object's JSON, compressed with the similar object `like` as zlib dictionary. `len` is the
+    uncompressed size.
+    """
 
     like: bytes
     deflated: bytes
@@ -92,7 +95,10 @@ class Packed(Struct, gc=False, frozen=True):
 
 
 def pack(data: bytes, like: bytes) -> bytes | Packed:
-    """The same bytes unless that saves half of them. For a pod it takes 20 µs, and to unpack it 1."""
+    """Compresses `data` with `like` as dictionary, or returns it as is unless that halves its size.
+
+    For a pod, compression takes 20 µs and decompression 1 µs.
+    """
     # With a Huffman code of its own, each would take twice as long to unpack.
     stream = zlib.compressobj(4, zlib.DEFLATED, -zlib.MAX_WBITS, 4, zlib.Z_FIXED, like)
     deflated = stream.compress(data) + stream.flush()
@@ -112,6 +118,8 @@ NAMES = ("metadata.name", "metadata.namespace")
 
 
 class Summary(Struct, gc=False, frozen=True):
+    """The parts of an object that selectors match: namespace, name, labels and selectable fields."""
+
     namespace: str
     name: str
     labels: Labels
@@ -121,10 +129,10 @@ class Summary(Struct, gc=False, frozen=True):
 
 
 class Indexer:
-    """Reads summaries of one resource's objects. `extra` are the selectable fields of a custom resource, as dotted
+    """Extracts names, labels and selectable fields from objects. `extra` lists a CRD's selectableFields as dotted
     paths.
 
-    Summaries share equal dicts: never change one.
+    Equal dicts are shared between results, so never modify one.
     """
 
     def __init__(self, kind: Selectable = BY_NAME, extra: tuple[str, ...] = ()) -> None:

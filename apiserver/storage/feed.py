@@ -1,8 +1,8 @@
-"""Keeps all caches up to date: reads everything from the store once, then watches everything.
+"""The reflector that fills all watch caches: lists everything in etcd once, then watches it.
 
-There is one watch for the whole store instead of one per resource, so one revision holds for all caches. Every revision
-arrives as an event, so no progress requests are needed. A read that must be fresh asks the store for its revision
-(reads at the same time share one question) and waits until the watch has reached it.
+A single watch covers all of etcd, so one revision applies to all caches, and since every revision arrives as an event,
+no progress requests are needed. A consistent read fetches etcd's current revision (concurrent reads share one request)
+and waits for the watch to reach it.
 """
 
 import asyncio
@@ -28,10 +28,10 @@ log = logging.getLogger(__name__)
 #: Objects per page: so many pods stay in the processor's caches, and are read in 0.6 of the time of 250. Pages of very
 #: large stores have more, since etcd counts all further keys for each.
 PAGE, MOST_PAGES = 64, 500
-#: How long a read waits for the caches to reach the store's revision; then it fails.
+#: How long a read waits for the caches to reach etcd's revision; then it fails.
 PATIENCE_SECONDS = 3.0
 RETRY_SECONDS = 1.0
-#: A new apiserver looks at so many of the store's last revisions: more than a restart writes.
+#: A new apiserver looks at so many of etcd's last revisions: more than a restart writes.
 LOOK_BACK = 32
 #: How often resources without changes drop their old changes, and all of them their decoded objects.
 TIDY_SECONDS = 30.0
@@ -47,6 +47,8 @@ def _key(info: ResourceInfo) -> str:
 
 
 class Feed:
+    """Owns the watch caches of all resources and keeps them in sync with etcd."""
+
     def __init__(self, client: EtcdClient, clock: Clock) -> None:
         self._client = client
         self._clock = clock
@@ -57,17 +59,18 @@ class Feed:
         self.beat = Beat()
         self._caches: dict[str, ResourceCache] = {}
         self._hubs: dict[str, WatchHub] = {}
-        #: By storage prefix. For custom kinds with a conversion webhook, every version in use has a cache of its own.
+        #: By storage prefix. For custom resources with a conversion webhook, every version in use has a cache of its
+        #: own.
         self._routes: dict[str, tuple[ResourceCache, ...]] = {}
         #: By storage prefix and version.
         self._custom: dict[str, dict[str, MakeCache]] = {}
-        #: By storage prefix: the last revision with a change there, if the feed has seen one.
+        #: By storage prefix: the last revision with a change there, if the reflector has seen one.
         self._changed: dict[str, int] = {}
         self._began = 0
         self._loading: dict[str, asyncio.Task[None]] = {}
         self._waiting: list[tuple[int, int, asyncio.Future[None]]] = []
         self._sequence = 0
-        #: Who waits for the next question to the store.
+        #: The callers waiting for the next read of etcd's current revision.
         self._askers: list[asyncio.Future[int]] = []
         self._asking = False
 
@@ -146,7 +149,9 @@ class Feed:
         await self.reached(cache.floor)
 
     def has_all(self, cache: ResourceCache) -> bool:
-        """Whether the cache is at the feed's revision: not while it is loaded, waits for a webhook, or was dropped."""
+        """Returns whether a cache is at the reflector's revision: not while loading, converting, or after being
+        dropped.
+        """
         is_fed = cache.is_in_step or cache in self._routes.get(cache.prefix, ())
         return is_fed and cache.loaded and (cache.is_in_step or cache.at(self.revision) == self.revision)
 
@@ -157,7 +162,9 @@ class Feed:
         return None if cache is None else (len(cache.entries), self._hubs[key].watchers)
 
     def end_watches(self) -> None:
-        """Their clients learn the revision from which they can go on, at another apiserver or after a restart."""
+        """Ends all watches gracefully, telling clients the revision to resume from on another apiserver or after a
+        restart.
+        """
         for key, hub in self._hubs.items():
             hub.close(self._caches[key].at(self.revision))
 
@@ -169,15 +176,15 @@ class Feed:
             found = self._routes.get(key[: key.find("/", first) + 1])
         return found or ()
 
-    # -- Following the store
+    # -- Following etcd
 
     async def run(self) -> None:
-        """Runs for ever: reads everything, then watches; reads again if the store has compacted what it needs."""
+        """Lists and watches etcd forever, relisting if the watch fails or its revision was compacted."""
         while True:
             try:
                 await self._load()
                 self.ready.set()
-                # The caches skip the first event. The watch needs one to recognise the store after a break.
+                # The caches skip the first event. The watch needs one to recognise etcd after a break.
                 async with aclosing(self._client.watch(b"\0", b"\0", self.revision)) as watch:
                     async for changes in watch:
                         self._take(changes)
@@ -187,7 +194,7 @@ class Feed:
                 await self._clock.sleep(0.0 if compacted else RETRY_SECONDS)
 
     async def tidy(self) -> None:
-        """Runs for ever."""
+        """Periodically trims watch history, compresses idle entries, drops decoded objects and retries decryption."""
         while True:
             await self._clock.sleep(TIDY_SECONDS)
             now = self._clock.monotonic()
@@ -199,7 +206,7 @@ class Feed:
             self.read_again()
 
     def read_again(self) -> None:
-        """Tries resources anew of which some objects could not be decrypted."""
+        """Relists the resources that have objects which could not be decrypted."""
         for key, cache in self._caches.items():
             if cache.is_locked and (key not in self._loading or self._loading[key].done()):
                 cache.begin_again()
@@ -248,7 +255,7 @@ class Feed:
         """
         began = max(1, revision - LOOK_BACK)
         watch = EtcdClient.watch(self._client, b"\0", b"\0", began)  # only keys count, so nothing is decrypted
-        with suppress(RpcError, TimeoutError):  # the store has compacted them
+        with suppress(RpcError, TimeoutError):  # etcd has compacted them
             async with asyncio.timeout(RETRY_SECONDS), aclosing(watch):
                 seen = began
                 while seen < revision:
@@ -264,9 +271,9 @@ class Feed:
         return caches[0].prefix if caches else key[: key.find("/", key.find("/", len(ROOT)) + 1) + 1]
 
     async def _load_one(self, cache: ResourceCache) -> None:
-        """Reads a resource that was added while running, at the feed's present revision.
+        """Reads a resource that was added while running, at the reflector's present revision.
 
-        Watches can begin at the last change that the feed has seen there, since nothing has changed after it.
+        Watches can begin at the last change that the reflector has seen there, since nothing has changed after it.
         """
         items: list[Item] = []
 
@@ -292,7 +299,7 @@ class Feed:
 
         page = await page_from(prefix.encode(), PAGE)
         revision, limit = revision or page.revision, max(PAGE, page.count // MOST_PAGES)
-        while page.more:  # the store makes the next page while this one is decoded
+        while page.more:  # etcd makes the next page while this one is decoded
             page, _ = await asyncio.gather(page_from(page.kvs[-1].key + b"\0", limit), take(page.kvs))
         await take(page.kvs)
         return revision
@@ -320,10 +327,10 @@ class Feed:
     # -- Waiting
 
     async def reached(self, revision: int, cache: ResourceCache | None = None) -> None:
-        """Waits until the caches have reached `revision`. Raises 504 if that takes too long.
+        """Waits until the caches have reached `revision`. Raises StatusError 504 on timeout.
 
-        Pass the `cache` to be read: a cache of converted objects can be behind the others. Raises 429 if its definition
-        has changed meanwhile, and it has missed a change since.
+        Pass the `cache` to be read, since one with webhook conversion can lag. Raises StatusError 429 if its CRD has
+        changed meanwhile and it has missed an event since.
         """
         if revision > self.revision:
             await self._brought(revision)
@@ -355,12 +362,12 @@ class Feed:
     async def fresh(self, cache: ResourceCache | None = None) -> int:
         """Waits until the caches hold everything that was stored before this call; returns that revision."""
         # A linearizable read that begins after this call; concurrent callers share one.
-        answer: asyncio.Future[int] = asyncio.get_running_loop().create_future()
-        self._askers.append(answer)
+        future: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        self._askers.append(future)
         if not self._asking:
             self._asking = True
             spawn(self._ask(), "ask the store's revision")
-        revision = await answer
+        revision = await future
         await self.reached(revision, cache)
         return revision
 
@@ -372,21 +379,21 @@ class Feed:
                     with self.times.of("get", "revision"):
                         revision = await self._client.revision()
                 except RpcError as error:
-                    for answer in filterfalse(asyncio.Future.cancelled, askers):
-                        answer.set_exception(error)
+                    for future in filterfalse(asyncio.Future.cancelled, askers):
+                        future.set_exception(error)
                 else:
-                    for answer in filterfalse(asyncio.Future.cancelled, askers):
-                        answer.set_result(revision)
+                    for future in filterfalse(asyncio.Future.cancelled, askers):
+                        future.set_result(revision)
         finally:
             self._asking = False
 
 
-def too_large(asked: int, current: int) -> errors.StatusError:
-    """The error for a resourceVersion that the store has not reached: clients recognise its cause and retry."""
+def too_large(requested: int, current: int) -> errors.StatusError:
+    """Returns the "Too large resource version" error for a future revision; clients recognise it and retry."""
     cause = {"reason": "ResourceVersionTooLarge", "message": "Too large resource version"}
     return errors.StatusError(
         504,
         "Timeout",
-        f"Timeout: Too large resource version: {asked}, current: {current}",
+        f"Timeout: Too large resource version: {requested}, current: {current}",
         {"causes": [cause], "retryAfterSeconds": 1},
     )

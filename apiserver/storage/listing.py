@@ -1,4 +1,4 @@
-"""Lists: the revision to answer from, the entries that belong to it, and the start of the next page."""
+"""Serves lists from the watch cache or etcd: resourceVersion semantics, filtering and pagination."""
 
 import base64
 import heapq
@@ -28,7 +28,7 @@ _EXPIRED = (
 
 
 class Token(NamedTuple):
-    """`revision` -1 means the newest one: a client continues with it after its token has expired."""
+    """A list's continue token. `revision` -1 means the latest, and is issued after a token has expired."""
 
     revision: int
     start: str
@@ -39,7 +39,7 @@ class Token(NamedTuple):
 
 
 def parse_token(text: str) -> Token:
-    """Raises StatusError 400."""
+    """Decodes a continue token. Raises StatusError 400 if it is invalid."""
     try:
         body = orjson.loads(base64.b64decode(text + "=" * (-len(text) % 4), b"-_", validate=True))
         version, revision, start = body["v"], body["rv"], body["start"]
@@ -52,7 +52,7 @@ def parse_token(text: str) -> Token:
 
 
 class TokenExpired(errors.StatusError):
-    """Contains a new token, with which the client can read the rest, though at a newer revision."""
+    """The 410 error for an expired continue token. It carries a new token to list the rest at a newer revision."""
 
     def __init__(self, onward: Token) -> None:
         super().__init__(410, "Expired", _EXPIRED)
@@ -86,7 +86,7 @@ class Page(Struct, frozen=True):
 
     @property
     def size(self) -> tuple[int, int]:
-        """The total bytes of all entries, and how many of them say kinds and versions."""
+        """The total bytes of all entries, and the bytes taken by their kind and apiVersion."""
         return total(self.entries) if self.known_size is None else self.known_size
 
 
@@ -115,10 +115,10 @@ class Lister:
         return page(cache, query, after, cache.at(self._feed.revision))
 
     async def _exact(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
-        """Reads this revision from the cache if that still has all changes since, otherwise from the store.
+        """Reads this revision from the cache if that still has all changes since, otherwise from etcd.
 
-        Raises StatusError 410 if the store has compacted the revision, even if nothing has changed since: the answer
-        must not depend on what this server still remembers.
+        Raises StatusError 410 if etcd has compacted the revision, even if nothing has changed since: the response must
+        not depend on what this server still remembers.
         """
         await self._feed.reached(revision, cache)
         if is_recent := max(cache.floor, cache.readable_since, cache.revision - MOST_UNDONE) <= revision:
@@ -127,12 +127,13 @@ class Lister:
                     await self._client.range(cache.prefix.encode(), revision=revision, count_only=True)
             except RpcError as error:
                 raise _past(error, query, revision, self._feed.revision) from None
-        if is_recent and (later := cache.since(revision)) is not None:  # it may have changed while we asked the store
+        # it may have changed while we asked etcd
+        if is_recent and (later := cache.since(revision)) is not None:
             return page(cache, query, after, revision, later)
         return await self._stored(cache, query, after, revision)
 
     async def _stored(self, cache: ResourceCache, query: ListQuery, after: str, revision: int) -> Page:
-        """Reads a revision from the store itself."""
+        """Reads a revision from etcd itself."""
         start, end = _bounds(cache.prefix, query, after)
         found: list[CacheEntry] = []
         step = max(query.limit, 500) if query.matches else (query.limit or 500)
@@ -196,7 +197,7 @@ def _bounds(prefix: str, query: ListQuery, after: str) -> tuple[bytes, bytes]:
 
 
 def _past(error: RpcError, query: ListQuery, revision: int, current: int) -> Exception:
-    """Converts the store's error for a past revision to the API's."""
+    """Converts etcd's error for a past revision to the API's."""
     if error.code is not Code.OUT_OF_RANGE:
         return error
     if "future" in error.message:

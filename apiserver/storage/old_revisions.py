@@ -1,11 +1,11 @@
-"""Compacts the store: removes old revisions five minutes after they were the newest. And tells which revision was the
-newest at which time, for GET /revisions: clients list past states by revision, but people think in times.
+"""The etcd compactor, which drops revisions five minutes after they were current, and `GET /revisions`.
 
-Several apiservers may share a store. One key holds the time of the last compaction, and the apiserver that manages to
-change it does the work. A full store cannot take that key, so there each apiserver does it.
+Several apiservers may share etcd. They compete to update one key that records the last compaction, and the winner
+compacts. A full etcd cannot accept that write, so then every apiserver compacts.
 
-The store has no times, but it still has the old versions of Leases. The controller manager renews its own at least
-three times a minute, apiservers only every five minutes. They are read when somebody asks; nothing is kept for it.
+`/revisions` maps times to revisions, since clients list past states by revision but people think in times. etcd has no
+timestamps, so they are read on demand from old versions of Leases; nothing extra is stored. The controller manager
+renews its Lease at least three times a minute, apiservers only every five minutes.
 """
 
 import contextlib
@@ -20,9 +20,9 @@ from kubeclient.etcd3 import EtcdClient, prefix_end
 
 log = logging.getLogger(__name__)
 KEY = b"compact_rev_key"
-#: How a store refuses writes that add, from the moment when it has reached its quota.
+#: etcd's error for writes that add data once its space quota is reached.
 FULL = "database space exceeded"
-#: The first turn comes soon: while the store is full, an apiserver that starts does not become ready.
+#: Delay of the first compaction. It is short because a starting apiserver cannot become ready while etcd is full.
 FIRST_SECONDS = 10.0
 
 
@@ -38,8 +38,9 @@ async def compact_for_ever(client: EtcdClient, clock: Clock, interval: float) ->
 
 
 async def compact_once(client: EtcdClient, turn: int, revision: int) -> tuple[int, int]:
-    """Compacts up to `revision` unless another apiserver has taken this turn; returns the next turn, and the revision
-    to compact then. A turn is named by the revision at which the last one began.
+    """Compacts up to `revision`, unless another apiserver has won this round. Returns the next `turn` and `revision`.
+
+    `turn` is the expected mod revision of the compaction key.
     """
     try:
         taken = await client.swap(KEY, str(revision).encode(), turn)
@@ -58,8 +59,9 @@ async def compact_once(client: EtcdClient, turn: int, revision: int) -> tuple[in
 
 
 async def make_room(client: EtcdClient) -> None:
-    """Drops all history of a full store, and lets it take writes again. A store that is full of objects refuses the
-    next ones; deletions are always possible, and make room the next time.
+    """Recovers from etcd's space quota: compacts all history and re-enables writes.
+
+    If live objects fill the quota, writes fail again. Deletes always work, and free space in the next round.
     """
     revision = await client.revision()
     try:
@@ -86,7 +88,9 @@ Mark = tuple[float, int]
 
 
 async def marks(client: EtcdClient, now: float) -> list[Mark]:
-    """Oldest first; the last one is `now`. Raises StatusError 410 if somebody else has compacted the beginning."""
+    """Returns (Unix time, revision) pairs, oldest first and ending at `now`. Raises StatusError 410 if compacted
+    meanwhile.
+    """
     compacted = await client.get(KEY)
     start = int(compacted.value) + 1 if compacted is not None and compacted.value.isdigit() else 1
     present = await client.range(LEASES, prefix_end(LEASES), keys_only=True)

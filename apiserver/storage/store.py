@@ -1,4 +1,4 @@
-"""Writes to the store: each changes one key, unless it has changed since it was read."""
+"""Single-key, compare-and-swap writes to etcd, and metrics of etcd requests."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from component_base.metrics_text import Family, labelled
 from component_base.rpc import Code, RpcError
 from kubeclient.etcd3 import KeyValue
 
-#: Objects that expire at about the same time share a lease, so that the store needs fewer of them.
+#: Objects that expire at about the same time share a lease, so that etcd needs fewer of them.
 LEASE_SHARE_SECONDS = 60
 LEASE_SHARE_OBJECTS = 1000
 
@@ -45,7 +45,7 @@ class ObjectStore:
             return await self._client.get(key.encode())
 
     async def raw(self, key: str) -> KeyValue | None:
-        """Like `latest`, but also for a value that cannot be decrypted: `UNREADABLE` and the reason stand for it."""
+        """Reads a key like `latest`, but an undecryptable value becomes `UNREADABLE` followed by the reason."""
         return next(iter((await self._client.range(key.encode())).kvs), None)
 
     async def is_outdated(self, key: str) -> bool:
@@ -58,7 +58,10 @@ class ObjectStore:
             return await self._client.swap(key.encode(), value, 0, lease)
 
     async def replace(self, key: str, value: bytes, expected: int, ttl: int = 0, lease: int = 0) -> int:
-        """A `ttl` counts from now; with `lease` the object keeps its present lease."""
+        """Writes a key if its mod revision is `expected`. Returns the new revision, or 0 on a conflict.
+
+        `ttl` is in seconds from now; without it, the key keeps `lease`.
+        """
         lease = await self._lease(ttl) if ttl else lease
         with self._times.of("update", key):
             return await self._client.swap(key.encode(), value, expected, lease)
@@ -70,7 +73,7 @@ class ObjectStore:
 
 @contextmanager
 def refusals() -> Iterator[None]:
-    """Converts the store's errors to StatusError, for code that knows only the API."""
+    """Re-raises etcd's RpcError as StatusError, for code that knows only the Kubernetes API."""
     try:
         yield
     except RpcError as error:
@@ -78,8 +81,9 @@ def refusals() -> Iterator[None]:
 
 
 def store_error(error: RpcError) -> StatusError:
-    """The API's error for an error of the store."""
-    if "too large" in error.message or "larger than max" in error.message:  # for the store, or for one of its messages
+    """Converts an etcd error to a StatusError: 413 for an oversized request, otherwise 500."""
+    # etcd's limit, or gRPC's message size limit
+    if "too large" in error.message or "larger than max" in error.message:
         return StatusError(413, "RequestEntityTooLarge", f"Request is too large: {error.message}")
     if error.code in (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED):
         status = errors.internal(error.message)
@@ -106,14 +110,14 @@ class StoreTimes:
         self.of = partial(Call, self)
 
     def totals(self) -> dict[str, int]:
-        """How many calls of each operation there were, and under `events` how many changes the store has sent."""
+        """Returns the number of etcd requests by operation, and of received watch events under `events`."""
         found = {"events": sum(self.received.values())}
         for (operation, _), times in self.kept.items():
             found[operation] = found.get(operation, 0) + sum(times.counts)
         return found
 
     def told(self, resources: Callable[[], Iterable[ResourceInfo]]) -> Callable[[], Iterator[Family]]:
-        """The source of these metrics; `resources` returns all resources, whose names become labels."""
+        """Returns the collector of the etcd metrics. `resources` lists all resources, whose names become labels."""
 
         def families() -> Iterator[Family]:
             known = {info.etcd_prefix: (info.group, info.plural) for info in resources()}
@@ -163,7 +167,10 @@ class Call:
 
 
 def prefix_of(key: str) -> str:
-    """`/registry/pods`, `/registry/services/specs`, `/registry/stable.example.com/crontabs`."""
+    """Returns the resource prefix of an etcd key.
+
+    Examples: `/registry/pods`, `/registry/services/specs`, `/registry/stable.example.com/crontabs`.
+    """
     end = key.find("/", _FIRST)
     first = key[_FIRST:end]
     if "." in first or first == "services":

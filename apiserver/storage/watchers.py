@@ -1,4 +1,4 @@
-"""Distributes changes to watches: those that ask for the same view share one filter and one encoding of each change."""
+"""Fans changes out to watches. Watches with the same selectors and format share each event's filtering and encoding."""
 
 from __future__ import annotations
 
@@ -76,7 +76,7 @@ class Watcher:
         self._beat.call(self, self._pace.silent_until)
 
     def speak(self) -> None:
-        """Called by the timer: sends the pending events, unless the stream is sending already."""
+        """Flushes the pending events when the timer fires, unless the stream is already sending."""
         self._is_called = False
         if not self._pending or self._waiting is None or self._waiting.done():
             return
@@ -92,7 +92,7 @@ class Watcher:
             self.rest()
 
     def rest(self) -> None:
-        """Notes that something was sent just now."""
+        """Records a flush, which delays the next one so that events are batched."""
         self._pace.spoke(self._beat.now(), self._heard)
 
     def close(self, complete: int = 0) -> None:
@@ -105,12 +105,12 @@ class Watcher:
             self._waiting.set_result(None)
 
     def take(self) -> bytes:
-        """All pending events as one piece."""
+        """Removes all pending events and returns them concatenated."""
         pending, self._pending, self._bytes = self._pending, [], 0
         return pending[0] if len(pending) == 1 else b"".join(pending)
 
     async def wait(self, seconds: float) -> bool:
-        """True when there is something to take or the watch is closed, False after `seconds`."""
+        """Waits up to `seconds`. Returns True if events are pending or the watch is closed, False on timeout."""
         if self.closed or (self._pending and self._pace.silent_until <= self._beat.now()):
             return True
         loop = asyncio.get_running_loop()
@@ -127,9 +127,9 @@ class Watcher:
 
 
 class WatchGroup:
-    """All watches of one view of one resource. `after`: the revision after which they want changes.
+    """The watches of one resource that share selectors and format. They receive changes after revision `after`.
 
-    With `shown`, a modification is only sent if it changes what that returns.
+    With `shown`, a MODIFIED event is sent only if that projection of the object changed.
     """
 
     def __init__(
@@ -143,6 +143,7 @@ class WatchGroup:
         self._after = after
 
     def hear(self, change: Change) -> None:
+        """Filters a change, encodes it once and queues it on every watch of the group."""
         kind, entry = (change.type, change.entry) if self._everything else self._seen(change)
         if not kind or change.revision <= self._after:
             return
@@ -153,7 +154,7 @@ class WatchGroup:
                 if first not in rendered:
                     rendered[first] = self._render(kind, entry, first)
                 watcher.push(rendered[first])
-            except Exception:  # the feed, which calls this, serves all other clients
+            except Exception:  # the reflector, which calls this, serves all other clients
                 log.exception("a watch ends, as %s cannot be shown to it", entry.key)
                 watcher.close()
 
@@ -181,7 +182,9 @@ class WatchGroup:
 
 
 class WatchHub:
-    """The groups of one resource. Those with a hint get only changes of objects that have or had its values."""
+    """Dispatches a resource's changes to its watch groups. Groups with an index hint get only objects that match or
+    matched it.
+    """
 
     def __init__(self, cache: ResourceCache) -> None:
         self._cache = cache
@@ -196,10 +199,10 @@ class WatchHub:
     def join(
         self, view: Hashable, make: Callable[[], WatchGroup], watcher: Watcher, hint: Hint | None = None, only: str = ""
     ) -> WatchGroup:
-        """The caller must not await anything between reading the cache (`since`, `within`) and this call, or it loses
-        changes.
+        """Adds a watch to the group with the key `view`, which `make` creates if needed, and returns the group.
 
-        `hint` has the values of all entries of the view, and `only` their namespace ("": any).
+        `hint` covers all matching entries, and `only` is their namespace ("" for any). Do not await between reading the
+        cache (`since`, `within`) and this call, or events are lost.
         """
         if view not in self._groups:
             hint = hint or (("field", "metadata.namespace", only) if only else ())
@@ -277,8 +280,7 @@ FRAME_TICKS = 4
 #: wait for a frame.
 SEVERAL = 4
 FRAMES = 3
-#: The store pauses now and then for an fsync, so the load counts as over only after this many further frames without
-#: it.
+#: etcd pauses now and then for an fsync, so the load counts as over only after this many further frames without it.
 PATIENCE = 3
 #: The event loop's timers have whole milliseconds and may fire this early; that still counts as the tick they were set
 #: for.
@@ -289,7 +291,7 @@ CROWD = 64
 
 
 class Pace:
-    """The state of one watch. All watches have the same frames and ticks, so that they can share timers."""
+    """Decides when a watch may flush next. All watches use the same time slots, so that they can share timers."""
 
     __slots__ = ("_frame", "_heard", "_loaded", "silent_until")
 
@@ -302,7 +304,7 @@ class Pace:
         self._loaded = 0
 
     def spoke(self, now: float, heard: int) -> None:
-        """`heard`: the total number of events of this watch so far."""
+        """Records a flush and computes the earliest time of the next. `heard` is the watch's total event count."""
         tick = int((now + EARLY_SECONDS) / TICK_SECONDS)
         frame = tick // FRAME_TICKS
         if frame != self._frame:
@@ -330,7 +332,7 @@ class Beat:
         return loop.time()
 
     def call(self, watcher: Watcher, at: float) -> None:
-        """Wakes `watcher` at that time; if it is past, in the next turn of the event loop."""
+        """Schedules a flush of `watcher` at the time `at`, or in the next event-loop iteration if that has passed."""
         left = at - self.now()
         if left <= 0:
             at = 0.0

@@ -1,4 +1,4 @@
-"""Reviews of identity and rights, and the tokens of ServiceAccounts: virtual resources that are never stored.
+"""TokenRequest, TokenReview and the access reviews: virtual resources that are never stored.
 
-`options.build` gives the answerers by (plural, subresource), and the documents with which others verify our tokens.
+`options.build` returns their handlers by (plural, subresource), and the ServiceAccount issuer's OIDC documents.
 """

@@ -1,4 +1,4 @@
-"""The four access reviews: whether a user has a right. They ask the same authorizer as requests do."""
+"""Handlers of the four access reviews, which use the same authorizer as requests, TokenReview and SelfSubjectReview."""
 
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
@@ -17,8 +17,9 @@ LOCAL, OWN = "LocalSubjectAccessReview", "SelfSubjectAccessReview"
 
 
 async def access(authorizer: ModeAuthorizer, kind: str, call: Call, body: Obj) -> Obj:
-    """A review about any user, OWN ones about the requesting one (`kubectl auth can-i`). LOCAL ones are limited to the
-    namespace of the request.
+    """Handles a SubjectAccessReview, a SelfSubjectAccessReview (`kubectl auth can-i`) or a LocalSubjectAccessReview.
+
+    The last is limited to the request's namespace.
     """
     spec, metadata = body.get("spec") or {}, dict(body.get("metadata") or {})
     found = [*check_spec(spec)]
@@ -51,7 +52,7 @@ def _check_local(spec: Mapping[str, Any], metadata: Obj, namespace: str) -> Iter
 
 
 async def own_rules(authorizer: ModeAuthorizer, call: Call, body: Obj) -> Obj:
-    """All rights of the requesting user in a namespace: `kubectl auth can-i --list`."""
+    """Handles a SelfSubjectRulesReview: the user's permissions in a namespace (`kubectl auth can-i --list`)."""
     namespace = (body.get("spec") or {}).get("namespace") or ""
     if not namespace:
         raise errors.bad_request("no namespace on request")
@@ -95,20 +96,20 @@ def question(user: User, spec: Mapping[str, Any]) -> Attributes:
     path = spec.get("nonResourceAttributes")
     if path is not None:
         return Attributes(user, path.get("verb") or "", path=path.get("path") or "")
-    asked = spec["resourceAttributes"]
-    named = {field: asked[field] for field in RESOURCE_FIELDS if asked.get(field)}
+    attributes = spec["resourceAttributes"]
+    named = {field: attributes[field] for field in RESOURCE_FIELDS if attributes.get(field)}
     return Attributes(
         user,
         **{"verb": "", "version": ALL_VERSIONS, **named},
-        field_selector=_field_selector(asked.get("fieldSelector") or {}),
-        label_selector=_label_selector(asked.get("labelSelector") or {}),
+        field_selector=_field_selector(attributes.get("fieldSelector") or {}),
+        label_selector=_label_selector(attributes.get("labelSelector") or {}),
     )
 
 
-async def answer(authorizer: ModeAuthorizer, kind: str, body: Obj, asked: Attributes) -> Obj:
+async def answer(authorizer: ModeAuthorizer, kind: str, body: Obj, attributes: Attributes) -> Obj:
     failure = ""
     try:
-        verdict, reason = await authorizer.authorize(asked)
+        verdict, reason = await authorizer.authorize(attributes)
     except AuthorizationFailed as failed:
         verdict, reason, failure = failed.verdict, failed.reason, failed.message
     more = {"denied": verdict is AccessDecision.DENY, "reason": reason, "evaluationError": failure}
@@ -117,7 +118,9 @@ async def answer(authorizer: ModeAuthorizer, kind: str, body: Obj, asked: Attrib
 
 
 def _field_selector(selector: Mapping[str, Any]) -> str:
-    """The selector as one text. Requirements that have no text form are left out, which makes the question broader."""
+    """The selector as one text. Requirements that have no text form are left out, which makes the authorization check
+    broader.
+    """
     signs = {"In": "=", "NotIn": "!="}
     usable = tuple(
         selectors.FieldRequirement(one["key"], signs[one["operator"]], one["values"][0])

@@ -1,4 +1,4 @@
-"""The flags for signing tokens, and all answerers."""
+"""The ServiceAccount token signing flags, and the handlers of TokenRequest and all reviews."""
 
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -28,7 +28,7 @@ def declare(flags: FlagSet) -> None:
 
 
 class Tokens(Struct, frozen=True):
-    """`answerers` by (plural, subresource), `documents` by path."""
+    """The token and review handlers by (plural, subresource), and the OIDC discovery documents by path."""
 
     answerers: Mapping[tuple[str, str], Answerer]
     documents: "Mapping[str, Document]"
@@ -44,7 +44,10 @@ def build(
     rng: Rng,
     admission: Admission,
 ) -> Tokens:
-    """`external_address` is host:port of this apiserver. Raises FileNotFoundError, ValueError naming what is wrong."""
+    """Builds the token and review endpoints. `external_address` is this apiserver's host:port.
+
+    Raises FileNotFoundError or ValueError for invalid flags or key files.
+    """
     issuers = values["service-account-issuer"]
     answerers: dict[tuple[str, str], Answerer] = {
         ("tokenreviews", ""): partial(access.token_review, authenticator.tokens, audiences(values)),
@@ -72,7 +75,7 @@ def build(
 
 
 async def no_signing_key(call: Call, body: Obj) -> Obj:
-    """Answers TokenRequests if no signing key is configured."""
+    """Rejects a TokenRequest with 404; used if no signing key is configured."""
     raise errors.not_found("serviceaccounts/token", "", call.name)
 
 
@@ -82,7 +85,7 @@ CACHE_CONTROL = "public, max-age=3600"
 
 
 class Document(Struct, frozen=True):
-    """The answer to a GET of a plain path."""
+    """The response to a GET of a non-resource URL."""
 
     content_type: str
     body: bytes
@@ -90,7 +93,9 @@ class Document(Struct, frozen=True):
 
 
 def documents_of(issuer: str, jwks_uri: str, keys: Sequence[VerificationKey]) -> dict[str, Document]:
-    """Empty if the issuer is not an https URL, as OpenID demands."""
+    """Returns the OIDC discovery document and JWKS by path; empty unless the issuer is an https URL, as
+    OIDC requires.
+    """
     if not issuer.startswith("https://") or "?" in issuer or "#" in issuer or not keys:
         return {}
     configuration = {

@@ -37,7 +37,7 @@ class Issuer(Struct, frozen=True):
 
 
 class TokenRequests:
-    """`admission` checks each request, in particular what nodes may ask for."""
+    """Issues ServiceAccount tokens. Each TokenRequest passes `admission`, which restricts nodes in particular."""
 
     def __init__(self, issuer: Issuer, objects: Objects, clock: Clock, rng: Rng, admission: Admission) -> None:
         self._issuer = issuer
@@ -62,8 +62,10 @@ class TokenRequests:
         account = await self._objects.needed(require("v1", "serviceaccounts"), call.namespace, call.name, newest=True)
         uid = account["metadata"]["uid"]
         if metadata.get("uid") not in (None, "", uid):
-            asked = metadata["uid"]
-            why = f"the UID in the token request ({asked}) does not match the UID of the service account ({uid})"
+            requested_uid = metadata["uid"]
+            why = (
+                f"the UID in the token request ({requested_uid}) does not match the UID of the service account ({uid})"
+            )
             raise errors.conflict("TokenRequest", GROUP, call.name, why)
         spec["audiences"] = list(spec.get("audiences") or self._issuer.audiences)
         spec.setdefault("expirationSeconds", DEFAULT_SECONDS)

@@ -1,1 +1,1 @@
-"""One file per verb, and what all verbs share: reading a request, choosing a representation, answering."""
+"""The REST handlers, one module per verb, and their shared decoding, rendering and dispatch code."""

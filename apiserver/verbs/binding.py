@@ -21,7 +21,7 @@ async def bind(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     write, name = write_of(exchange), exchange.target.name
     binding = await decode.read_object(exchange, require("v1", "bindings"))
     decode.settle_names(exchange, info, binding)
-    metadata, asked, subresource = binding["metadata"], info, exchange.target.subresource
+    metadata, requested_info, subresource = binding["metadata"], info, exchange.target.subresource
     if not name:
         name, info = metadata.get("name") or "", require("v1", "pods")
         metadata.pop("uid", None)  # only the subresource uses the uid as a precondition
@@ -32,7 +32,7 @@ async def bind(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
         raise errors.bad_request("Name parameter required.")
     if wrong := names.path_segment(name):
         raise errors.bad_request(f"Name parameter invalid: {quote(name)}: {';'.join(wrong)}")
-    request = admission_request(Operation.CREATE, asked, subresource, binding, None, write)
+    request = admission_request(Operation.CREATE, requested_info, subresource, binding, None, write)
     request.kind = ("", "v1", "Binding")
     await core.writer.admission.mutate(request)
     check(binding, name)  # webhooks may have changed it
@@ -50,13 +50,15 @@ async def bind(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 
 
 def check(binding: Obj, name: str) -> None:
-    """Raises StatusError 422."""
+    """Validates a Binding. Raises StatusError 422."""
     if problems := [*validate(binding)]:
         raise errors.invalid("", "Binding", name, problems)
 
 
 def bound(pod: Obj, binding: Obj, now: str) -> Obj:
-    """The pod with its node. Raises StatusError 409 if it has a node already or is being deleted."""
+    """Assigns the pod to the Binding's node and returns it. Raises StatusError 409 if it is bound, gated or
+    terminating.
+    """
     metadata, spec = pod["metadata"], pod["spec"]
     name, node = metadata["name"], binding["target"]["name"]
     if metadata.get("deletionTimestamp"):

@@ -1,4 +1,4 @@
-"""ComponentStatus: a deprecated virtual resource; reading it asks the control plane's services for their health."""
+"""ComponentStatus, a deprecated virtual resource. Reading it probes the health of the control-plane components."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -23,19 +23,19 @@ MAX_RESPONSE_BYTES = 64 * 1024
 
 
 def https_probe(port: int) -> Probe:
-    """Asks a service on this host. Its certificate is not verified, since only its health is read."""
+    """Returns a probe of a local component's /healthz. The certificate is not verified, since only health is read."""
 
     async def ask() -> str:
         try:
             async with limited_client(
                 MAX_RESPONSE_BYTES, verify=False, timeout=PROBE_SECONDS, trust_env=False
             ) as client:
-                answer = await client.get(f"https://127.0.0.1:{port}/healthz")
+                response = await client.get(f"https://127.0.0.1:{port}/healthz")
         except httpx.ConnectError:
             return f'Get "https://127.0.0.1:{port}/healthz": dial tcp 127.0.0.1:{port}: connect: connection refused'
         except (httpx.HTTPError, TooLarge) as error:
             return f'Get "https://127.0.0.1:{port}/healthz": {error}'
-        return "" if answer.status_code == 200 else answer.text[:200]
+        return "" if response.status_code == 200 else response.text[:200]
 
     return ask
 

@@ -1,4 +1,6 @@
-"""Requests that other parts answer: reviews and tokens (one body in, one out), and connections to kubelets and pods."""
+"""Delegates requests for virtual resources (reviews, tokens) and CONNECT subresources (exec, proxy) to
+their handlers.
+"""
 
 from collections.abc import Sequence
 from typing import Any
@@ -18,7 +20,7 @@ from kinds import writing
 _CONNECTIONS = {"exec": "Exec", "attach": "Attach", "portforward": "PortForward", "proxy": "Proxy"}
 _BY_CREATORS = frozenset(("exec", "attach", "portforward"))
 _FLAGS = frozenset(("stdin", "stdout", "stderr", "tty"))
-#: The answers to these do not repeat what the client sent.
+#: The responses to these do not repeat what the client sent.
 _ABOUT_THE_ASKER = frozenset(("SelfSubjectReview", "SelfSubjectRulesReview"))
 
 
@@ -74,7 +76,7 @@ async def _admit(admission: Admission, exchange: Exchange, info: ResourceInfo) -
 
 
 def options_of(kind: str, pairs: Sequence[tuple[str, str]], rest: str) -> dict[str, Any]:
-    """The object of an options kind, made from a query."""
+    """Builds the fields of PodExecOptions or a similar CONNECT options kind from the query parameters."""
     if kind.endswith("ProxyOptions"):
         return {"path": f"/{rest}"} if rest else {}
     found: dict[str, Any] = {}
@@ -94,7 +96,10 @@ def options_of(kind: str, pairs: Sequence[tuple[str, str]], rest: str) -> dict[s
 
 
 async def connect(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
-    """The connector sends the whole answer; it raises errors only before the answer has begun."""
+    """Authorizes and admits a log, streaming or proxy request, then calls its connector.
+
+    The connector sends the whole response, and raises errors only before it has started.
+    """
     connector = core.connectors.get((info.plural, exchange.target.subresource))
     if connector is None:
         raise errors.path_not_found()

@@ -1,4 +1,4 @@
-"""What every verb needs, and the query options that several of them share."""
+"""The dependencies of all verb handlers, and their shared parsing of write options and selectors."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -34,6 +34,8 @@ from component_base.rng import Rng
 
 @dataclass(slots=True)
 class Core:
+    """The storage, authorizer and other dependencies passed to every verb handler."""
+
     catalog: Catalog
     feed: Feed
     lister: Lister
@@ -45,12 +47,14 @@ class Core:
     #: By (plural, subresource).
     answerers: dict[tuple[str, str], Answerer] = field(default_factory=dict)
     connectors: dict[tuple[str, str], Connector] = field(default_factory=dict)
-    #: Control plane services by name, and the function that asks for their health.
+    #: Control-plane components by name, and the function that asks for their health.
     components: dict[str, Callable[[], Awaitable[str]]] = field(default_factory=dict)
     min_request_timeout: float = 1800.0
 
     def renderer(self, exchange: Exchange, info: ResourceInfo) -> Renderer:
-        """Raises StatusError 400 and 406 for a table where none can be made."""
+        """Returns the renderer for the negotiated format. Raises StatusError 400 or 406 if a Table cannot
+        be produced.
+        """
         if info is POD_ADDRESSES and exchange.representation.transform:
             raise errors.not_acceptable((JSON,))  # a table would show the pod's annotations
         include = exchange.query.get("includeObject", "")
@@ -70,7 +74,7 @@ class Core:
 
 
 def write_of(exchange: Exchange) -> Write:
-    """Raises StatusError 422 for invalid options."""
+    """Builds the context of a write from the request's user and query. Raises StatusError 422 for invalid options."""
     write = Write(
         exchange.user,
         warnings=exchange.warnings,
@@ -90,7 +94,7 @@ def write_of(exchange: Exchange) -> Write:
     return write
 
 
-#: Authorisation considers selectors only for these verbs; otherwise a selector could give a user rights he lacks.
+#: Authorisation considers selectors only for these verbs; otherwise a selector could give a user permissions they lack.
 _SELECTING = frozenset(("list", "watch", "deletecollection"))
 _NO_SELECTORS: dict[str, str] = {}
 
@@ -116,20 +120,20 @@ def attributes_of(user: User, exchange: Exchange) -> Attributes:
 
 
 async def may(core: Core, exchange: Exchange, verb: str) -> None:
-    """Raises StatusError 403 if the user lacks another right about the object than that to the request."""
-    question = replace(attributes_of(exchange.user, exchange), verb=verb)
-    verdict, reason = await decided(core.authorizer, question)
+    """Authorizes an additional verb on the request's object. Raises StatusError 403."""
+    attributes = replace(attributes_of(exchange.user, exchange), verb=verb)
+    verdict, reason = await decided(core.authorizer, attributes)
     if verdict is not AccessDecision.ALLOW:
-        raise forbidden(question, reason)
+        raise forbidden(attributes, reason)
 
 
 def field_validation(exchange: Exchange) -> str:
-    """Ignore, Warn or Strict; `write_of` has refused other values."""
+    """Returns the request's fieldValidation mode: Ignore, Warn or Strict. `write_of` rejects other values."""
     return exchange.query.get("fieldValidation", "") or "Warn"
 
 
 class Selection(Struct, frozen=True):
-    """Selectors of a query: a function (None: all match), their texts, and what an index can find of them."""
+    """Compiled label and field selectors: a predicate (None matches all), their canonical text and an index hint."""
 
     matches: Matches | None = None
     texts: tuple[str, str] = ("", "")
@@ -140,7 +144,7 @@ EVERYTHING = Selection()
 
 
 def selection(exchange: Exchange, info: ResourceInfo, indexer: Indexer) -> Selection:
-    """Raises StatusError 400 for selectors that cannot be parsed or name unknown fields."""
+    """Compiles the request's label and field selectors. Raises StatusError 400 for bad syntax or unknown fields."""
     query = exchange.query
     label_text, field_text = query.get("labelSelector", ""), query.get("fieldSelector", "")
     name = exchange.target.name

@@ -26,7 +26,9 @@ async def read_object(exchange: Exchange, info: ResourceInfo) -> Obj:
 
 
 def accept(exchange: Exchange, info: ResourceInfo, decoded: decode.Decoded, mode: str) -> Obj:
-    """The object. Reports complaints about its fields as warnings or raises, depending on `mode`."""
+    """Applies fieldValidation and returns the object. Unknown or duplicate fields warn or raise,
+    according to `mode`.
+    """
     if decoded.unknown or decoded.duplicates:
         if mode == "Strict":
             raise _strict_refusal(info, decoded.findings)
@@ -42,8 +44,8 @@ def accept(exchange: Exchange, info: ResourceInfo, decoded: decode.Decoded, mode
 def _strict_refusal(info: ResourceInfo, complaints: list[str]) -> errors.StatusError:
     lines = [one for one in complaints if one.startswith("line ")]  # YAML's parser reports its duplicates in one text
     joined = [*([repeated(lines)] if lines else []), *(one for one in complaints if not one.startswith("line "))]
-    said = f"strict decoding error: {', '.join(joined)}"
-    return errors.bad_request(f'{info.kind} in version "{info.version}" cannot be handled as a {info.kind}: {said}')
+    message = f"strict decoding error: {', '.join(joined)}"
+    return errors.bad_request(f'{info.kind} in version "{info.version}" cannot be handled as a {info.kind}: {message}')
 
 
 def repeated(lines: list[str]) -> str:
@@ -61,9 +63,9 @@ def settle_names(exchange: Exchange, info: ResourceInfo, obj: Obj, name: str = "
     """Copies the URL's namespace to the object. Raises StatusError 400 if it has another, or not the given name."""
     metadata = obj["metadata"]
     settle_namespace(metadata, exchange.target.namespace if info.namespaced else "")
-    if name and (said := metadata.get("name")) != name:
+    if name and (body_name := metadata.get("name")) != name:
         require_name(obj, name)
-        raise errors.bad_request(f"the name of the object ({said}) does not match the name on the URL ({name})")
+        raise errors.bad_request(f"the name of the object ({body_name}) does not match the name on the URL ({name})")
 
 
 def require_name(obj: Obj, name: str) -> None:

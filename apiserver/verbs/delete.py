@@ -99,7 +99,7 @@ async def delete_collection(core: Core, exchange: Exchange, info: ResourceInfo) 
                     await core.writer.delete(info, entry.namespace, entry.name, options, write)
             except Exception as error:  # noqa: BLE001 - the first is raised once all other objects have had their turn
                 failures[1:] = [error]
-            await asyncio.sleep(0)  # refusals and dry runs may never wait
+            await asyncio.sleep(0)  # rejections and dry runs may never wait
 
     await asyncio.gather(*(remove() for _ in page.entries[:WORKERS]))
     if failures:

@@ -39,7 +39,7 @@ _DEPRECATED = {
 
 
 def dispatch(core: Core, exchange: Exchange) -> Awaitable[None]:
-    """Answers an authorised request for a resource. Raises StatusError."""
+    """Routes an authorized resource request to its verb handler. Raises StatusError."""
     route = exchange.request_head.route
     if route is not None and route.generation == core.catalog.generation:
         return route.handler(core, exchange, route.info)
@@ -50,7 +50,7 @@ async def _find(core: Core, exchange: Exchange) -> None:
     target = exchange.target
     info = core.catalog.find(target.group, target.version, target.resource)
     if info is None and not core.catalog.is_builtin_version(target.group, target.version):
-        # Another apiserver may have just established the kind: read the store's newest state.
+        # Another apiserver may have just established the kind: read etcd's newest state.
         await core.feed.fresh()
         info = core.catalog.find(target.group, target.version, target.resource)
     if info is None:
@@ -113,7 +113,7 @@ def _exists(info: ResourceInfo, target: RequestTarget) -> bool:
     if target.rest and target.subresource != "proxy":
         return False
     if info.plural == "namespaces" and not info.group:
-        # A user with rights within a namespace may read the namespace itself, but no others through it.
+        # A user with permissions within a namespace may read the namespace itself, but no others through it.
         return target.namespace == target.name or not target.namespace
     if not info.namespaced:
         return not target.namespace
@@ -125,14 +125,14 @@ def _exists(info: ResourceInfo, target: RequestTarget) -> bool:
 
 
 async def custom(core: Core, exchange: Exchange, info: ResourceInfo, definition: CustomKind) -> None:
-    """Checks before requests for custom resources. Raises StatusError 404."""
+    """Prepares a custom resource request: warns of deprecation and loads the cache. Raises StatusError 404."""
     target = exchange.target
     if target.subresource and info.subresource(target.subresource) is None:
         raise errors.not_found(info.plural, info.group, target.name)
     if definition.deprecation:
         exchange.warnings.append(definition.deprecation)
         deprecated.add((target.group, target.version, target.resource, target.subresource))
-    # A webhook may fail or hang for some object; requests for a single one or a namespace can do with the store.
+    # A webhook may fail or hang for some object; requests for a single one or a namespace can do with etcd.
     needs_cache = ("watch",) if target.namespace else ("watch", "list", "deletecollection")
     if definition.convert is None or target.verb in needs_cache:
         await core.feed.prepared(info)

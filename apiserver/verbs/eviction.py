@@ -19,7 +19,7 @@ from apiserver.verbs.binding import SUCCESS
 from apiserver.verbs.core import Core, write_of
 from kinds.resources import require
 
-#: How often a pod is judged if it changes meanwhile.
+#: How often an eviction is attempted if the pod changes concurrently.
 _TRIES = 5
 #: The most evictions that a budget remembers until its controller has seen them.
 MAX_DISRUPTED = 2000
@@ -52,10 +52,10 @@ async def evict(core: Core, exchange: Exchange, info: ResourceInfo, known: Subre
 async def remove(
     core: Core, info: ResourceInfo, namespace: str, name: str, given: deletion.Options, write: Write
 ) -> None:
-    """Raises StatusError, as upstream in this order: 429 if the budget refuses, 409 if it is not the pod that `given`
-    means.
+    """Deletes a pod if its PodDisruptionBudget allows it.
 
-    A pod that was let go for its state must still have it: one that has become ready counts for its budget.
+    Raises StatusError in upstream's order: 429 if the budget forbids it, then 409 if the preconditions in `given` fail.
+    A pod that is exempt because of its state must still be in that state: once Ready, it counts against its budget.
     """
     for tries_left in reversed(range(_TRIES)):
         await core.feed.fresh()
@@ -89,16 +89,16 @@ def _check_options(given: Obj, write: Write, name: str) -> None:
         place = Path("deleteOptions").child(deletion.UNREAD)
         found = invalid(place, True, "can not be set for pod eviction, try after removing the option")
         raise errors.invalid("policy", "Eviction", name, [found])
-    asked = write.options.get("dryRun") or []
-    wanted = given.get("dryRun") or asked
-    if asked and wanted != asked:
-        told = " and ".join(f"[{' '.join(one)}]" for one in (asked, wanted))
-        raise errors.bad_request(f"Non-matching dry-run options in request and content: {told}")
+    query_dry_run = write.options.get("dryRun") or []
+    wanted = given.get("dryRun") or query_dry_run
+    if query_dry_run and wanted != query_dry_run:
+        values = " and ".join(f"[{' '.join(one)}]" for one in (query_dry_run, wanted))
+        raise errors.bad_request(f"Non-matching dry-run options in request and content: {values}")
     write.dry_run = bool(wanted)
 
 
 async def _ask_budget(core: Core, pod: Obj, write: Write) -> str:
-    """Uses up one allowed disruption of the pod's budget, if it has one. Raises StatusError if the budget refuses.
+    """Uses up one allowed disruption of the pod's budget, if it has one. Raises StatusError if the budget forbids it.
 
     Returns the budget's name if it lets the pod go because it is not ready, and counts no disruption.
     """
@@ -132,7 +132,7 @@ async def _ask_budget(core: Core, pod: Obj, write: Write) -> str:
 
 
 def taken(budget: Obj, pod: str, now: str) -> Obj:
-    """The budget with one allowed disruption less. Raises StatusError 429."""
+    """Decrements a PodDisruptionBudget's disruptionsAllowed and returns it. Raises StatusError 429 if none is left."""
     name, status = budget["metadata"]["name"], budget.setdefault("status", {})
     if (status.get("observedGeneration") or 0) < (budget["metadata"].get("generation") or 0):
         raise _busy(name)
@@ -157,7 +157,9 @@ def taken(budget: Obj, pod: str, now: str) -> Obj:
 
 
 def _reason(name: str, status: Obj) -> str:
-    """Why a budget allows no disruption. Its counts mean nothing while its controller cannot judge the pods."""
+    """Returns why a PodDisruptionBudget allows no disruption. Its counts are meaningless if its controller failed to
+    sync.
+    """
     have, need = status.get("currentHealthy") or 0, status.get("desiredHealthy") or 0
     for one in status.get("conditions") or ():
         if one.get("reason") == "SyncFailed":

@@ -17,7 +17,7 @@ async def get(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 async def read(core: Core, exchange: Exchange, info: ResourceInfo) -> CacheEntry:
     """The object that the URL names, as fresh as the query demands. Raises StatusError 404."""
     target = exchange.target
-    revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from the store, too
+    revision = revision_of(exchange, is_list=info.strategy.expires)  # upstream reads Events from etcd, too
     cache = core.feed.cache(info)
     if revision != 0 and cache.loaded:
         await (core.feed.fresh() if revision is None else core.feed.reached(revision))

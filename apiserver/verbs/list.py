@@ -31,7 +31,7 @@ async def answer_page(core: Core, exchange: Exchange, info: ResourceInfo, page: 
 
 
 async def read_page(core: Core, exchange: Exchange, info: ResourceInfo) -> Page:
-    """Raises StatusError 400 and 422 for options that do not go together."""
+    """Returns the page of objects that the ListOptions select. Raises StatusError 400 or 422 for invalid options."""
     cache = core.feed.cache(info)
     select = partial(selection, exchange, info, cache.indexer)
     options = list_options(exchange, select)

@@ -64,7 +64,7 @@ async def applier(
         problem = fields.required(fields.Path("fieldManager"), "is required for apply patch")
         raise errors.invalid("meta.k8s.io", "PatchOptions", "", [problem])
     config, duplicates = await body.decoded(lambda: apply.decode(info, data), data)
-    if isinstance(config.get("metadata") or {}, dict):  # if not, the configuration is refused below
+    if isinstance(config.get("metadata") or {}, dict):  # if not, the configuration is rejected below
         exchange.note_object(config)
     force = is_true(exchange.query.get("force"))
     now = timestamps.format(clock.now())
@@ -77,8 +77,8 @@ async def applier(
         )
         del exchange.warnings[mark:]  # warnings of an earlier attempt
         if duplicates and mode == "Strict":
-            said = decode.repeated(duplicates)
-            raise errors.bad_request(f"error strict decoding YAML: error converting YAML to JSON: {said}")
+            message = decode.repeated(duplicates)
+            raise errors.bad_request(f"error strict decoding YAML: error converting YAML to JSON: {message}")
         exchange.warnings.extend(duplicates if mode == "Warn" else ())
         sent = config.get("metadata") or {}
         if live is None and (uid := sent.get("uid")):

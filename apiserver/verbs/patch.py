@@ -63,7 +63,7 @@ async def patch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 
 
 class Merger(Struct, frozen=True):
-    """A patch: how it changes an object, its duplicate fields, and the wording of complaints about the result."""
+    """A parsed patch: the function that applies it, its duplicate fields, and what error messages quote."""
 
     run: Merge
     duplicates: list[str]
@@ -74,13 +74,15 @@ class Merger(Struct, frozen=True):
 
 def patched(exchange: Exchange, info: ResourceInfo, merge: Merger, old: Obj, mode: str) -> Obj:
     """The patched object, with types checked and unknown fields removed. Raises StatusError 422."""
-    made = merge.run(old)
-    if isinstance(made, dict) and merge.may_change_kind:
-        check(info, made, old["metadata"]["name"], exchange.warnings, mode)
-    decoded = result.retyped(info, made, lambda: merge.quoted(made), old, strategic=not merge.may_change_kind)
+    patched_obj = merge.run(old)
+    if isinstance(patched_obj, dict) and merge.may_change_kind:
+        check(info, patched_obj, old["metadata"]["name"], exchange.warnings, mode)
+    decoded = result.retyped(
+        info, patched_obj, lambda: merge.quoted(patched_obj), old, strategic=not merge.may_change_kind
+    )
     decoded.unknown[:0] = merge.duplicates
     if mode == "Strict" and decoded.findings:
-        raise result.refused(merge.quoted(made), f"strict decoding error: {', '.join(decoded.findings)}")
+        raise result.refused(merge.quoted(patched_obj), f"strict decoding error: {', '.join(decoded.findings)}")
     return decode.accept(exchange, info, decoded, mode)
 
 
@@ -149,8 +151,8 @@ def _custom(info: ResourceInfo, made: Obj, api_version: str, kind: str, name: st
     except ValueError as error:
         return result.refused(made, str(error))
     found = [
-        fields.invalid(Path(field), said, f"must be {wanted}")
-        for field, said, wanted in (("apiVersion", api_version, info.api_version), ("kind", kind, info.kind))
-        if said != wanted
+        fields.invalid(Path(field), actual, f"must be {wanted}")
+        for field, actual, wanted in (("apiVersion", api_version, info.api_version), ("kind", kind, info.kind))
+        if actual != wanted
     ]
     return errors.invalid(group, kind, name, found)

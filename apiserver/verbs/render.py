@@ -56,7 +56,7 @@ class Renderer:
 
     @property
     def view(self) -> tuple[object, ...]:
-        """A key: renderers with equal views give equal output."""
+        """A hashable key that is equal for renderers that produce the same output."""
         shape, include = self._shape, self._include if self._shape.transform == "Table" else ""
         return self._info.api_version, shape.transform, shape.version, include, shape.media_type, self.shown
 
@@ -113,7 +113,7 @@ class Renderer:
         return head, b"items", None if self._as_cached else self._joined
 
     async def protobuf_list(self, page: Page) -> bytes:
-        """Raises WireError for kinds without a protobuf form."""
+        """Encodes a list page as protobuf. Raises WireError for kinds that have no protobuf form."""
         items: list[bytes] = []
         render = self._partial_json if self._shape.transform else self.native
         for batch in batches(page.entries):

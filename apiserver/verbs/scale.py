@@ -85,8 +85,8 @@ async def _write(
     async def change(old: Obj) -> Obj:
         live = scale_of(info, old)
         live["metadata"]["managedFields"] = scale_fields.seen(info, old)
-        made = wanted(deepcopy(live))
-        scale = await made if inspect.isawaitable(made) else made
+        result = wanted(deepcopy(live))
+        scale = await result if inspect.isawaitable(result) else result
         if not is_applied:
             record(kind, scale, live, "scale")
         keep_owners_once(scale, exchange.warnings, admitted=True)

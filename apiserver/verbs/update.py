@@ -12,7 +12,7 @@ from apiserver.verbs.core import Core, may, write_of
 
 
 async def update(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
-    """Also updates status and the other subresources whose body is the whole object."""
+    """Handles PUT of an object, or of a subresource such as status whose body is the whole object."""
     exchange.choose()
     target = exchange.target
     write = write_of(exchange)
@@ -23,7 +23,7 @@ async def update(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 
     async def change(old: Obj) -> Obj:
         body = unused.pop() if unused else orjson.loads(text)  # each attempt changes its own in place
-        # If the uid is wrong, the writer refuses the update. That error comes before the one about the resourceVersion.
+        # If the uid is wrong, the writer rejects the update. That error comes before the one about the resourceVersion.
         is_other = old and (body["metadata"].get("uid") or old["metadata"].get("uid")) != old["metadata"].get("uid")
         if old and not is_other and target.subresource in ("", "status"):
             decode.require_version(info, body)

@@ -49,11 +49,12 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
     packed = Growing() if options.initial and options.bookmarks and exchange.takes_gzip else None
     if wants_messages(exchange.scope):
         packed = None
-        answer = MessageAnswer(exchange.scope, split=frames if shape.media_type == PROTOBUF else lines)
-        exchange.answer_through(answer.send, answer.receive)
+        websocket = MessageAnswer(exchange.scope, split=frames if shape.media_type == PROTOBUF else lines)
+        exchange.answer_through(websocket.send, websocket.receive)
     entries: Iterable[CacheEntry] = ()
     cache.check_readable()
-    if not initial and (revision or 0) > core.feed.revision:  # answer at once, however long that revision takes to come
+    # respond at once, however long that revision takes to arrive
+    if not initial and (revision or 0) > core.feed.revision:
         await begin(exchange, media_type)
     try:
         changes = await changes_since(core, info, cache, revision, initial)
@@ -89,7 +90,7 @@ async def watch(core: Core, exchange: Exchange, info: ResourceInfo) -> None:
 
 
 async def begin(exchange: Exchange, media_type: str, is_packed: bool = False) -> None:
-    """Sends the head of the answer, unless it was sent before."""
+    """Sends the watch response's headers, unless they were already sent."""
     if not exchange.started:
         await exchange.begin(200, exchange.head(media_type, COMPRESSED if is_packed else ()))
         await exchange.send({"type": "http.response.body", "body": b"", "more_body": True})
@@ -123,7 +124,7 @@ async def changes_since(
 
 @dataclass(slots=True)
 class WatchStream:
-    """Sends what a watcher gets, until the client goes, the time is up, or the watcher is closed."""
+    """Streams a watch's events and bookmarks until the client disconnects, it times out, or it is closed."""
 
     core: Core
     exchange: Exchange

@@ -1,4 +1,4 @@
-"""As whom the apiserver calls admission webhooks: the users of the kubeconfig that `kubeConfigFile` names."""
+"""Client credentials for calling admission webhooks, from the kubeconfig named by `kubeConfigFile`."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,9 +10,9 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError, TokenSource, docu
 
 
 class Callers:
-    """Each user has the name of a webhook's host, with its port if that is not 443, or `*.` and the end of one.
+    """Selects the kubeconfig user for a webhook by host name (with the port unless 443) or by `*.suffix` wildcard.
 
-    All other webhooks get the user `*`, or else that of the current context.
+    Other webhooks get the user `*`, or else the current context's user.
     """
 
     def __init__(self, file: str, clock: Clock) -> None:
@@ -39,7 +39,7 @@ class Callers:
         self._known = {name: (config, TokenSource(config)) for name, config in configs.items()}
 
     def find(self, host: str, port: int) -> tuple[KubeConfig, str]:
-        """The credentials for TLS, and the token, "" for none."""
+        """Returns the TLS credentials and the bearer token ("" if none) for a webhook's host and port."""
         config, source = next(self._known[name] for name in _names(host, port) if name in self._known)
         return config, source.token(self._clock.monotonic()) or ""
 

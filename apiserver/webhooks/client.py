@@ -1,7 +1,7 @@
-"""The HTTPS client of webhooks: one POST, one answer, both JSON objects.
+"""The HTTPS client for admission and conversion webhooks: POSTs a JSON object and reads one back.
 
-Connections are reused. Since a webhook is somebody else's program, the client follows no redirects to other
-servers and reads answers only up to a limit. It ignores the environment's proxies.
+Connections are reused. Webhooks are third-party code, so redirects to other servers are not followed and response size
+is limited. Proxy environment variables are ignored.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ from kubeclient.kubeconfig import KubeConfig, KubeConfigError
 if TYPE_CHECKING:
     from apiserver.webhooks.callers import Callers
 
-#: An object has 3 MiB at most. Larger answers are patches that replace a whole object, in base64, and lists of
+#: An object has 3 MiB at most. Larger responses are patches that replace a whole object, in base64, and lists of
 #: converted objects.
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
 #: The number of servers to which connections are kept.
@@ -47,7 +47,7 @@ _HEADERS = {
 
 
 class WebhookError(Exception):
-    """The call gave no usable answer; the text says why, in upstream's words."""
+    """A webhook call failed or its response was unusable. The message follows upstream's wording."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class Hook:
     url: str
     #: Namespace, name, port.
     service: tuple[str, str, int] | None
-    #: PEM; empty to trust the host's authorities.
+    #: The CA bundle as PEM; empty to use the system trust store.
     authority: bytes
 
     @property
@@ -82,7 +82,7 @@ def hook_of(client_config: Obj) -> Hook:
 
 
 class WebhookClient:
-    """There is one for the whole apiserver."""
+    """Calls webhooks over pooled connections. One instance serves the whole apiserver."""
 
     def __init__(self, services: ServiceResolver) -> None:
         self._services = services
@@ -91,16 +91,18 @@ class WebhookClient:
     async def call(
         self, hook: Hook, body: Obj, timeout: float, limit: int = MAX_ANSWER_BYTES, callers: Callers | None = None
     ) -> Obj:
-        """The JSON object of the answer. `callers` has the credentials to show, if any.
+        """POSTs `body` to a webhook and returns the JSON response. `callers` supplies client credentials, if any.
 
-        `timeout` limits the whole call, and is sent to the webhook in the query. Raises WebhookError: not reachable,
-        not trusted, too late, a status other than 2xx, or not a JSON object.
+        `timeout`, in seconds, limits the whole call and is sent in the query. Raises WebhookError for a connection or
+        TLS failure, a timeout, a non-2xx status, or a body that is not a JSON object.
         """
         # The path is cleaned as upstream does it: webhooks are registered under `//path`, and redirect such requests.
         parts = urlsplit(hook.url)
-        said = f"timeout={timeout:g}s"
+        timeout_query = f"timeout={timeout:g}s"
         path = f"/{posixpath.normpath(parts.path or '/').lstrip('/')}"
-        url = urlunsplit(parts._replace(path=path, query=f"{parts.query}&{said}" if parts.query else said))
+        url = urlunsplit(
+            parts._replace(path=path, query=f"{parts.query}&{timeout_query}" if parts.query else timeout_query)
+        )
         address = self._address(hook, url)
         user, token = callers.find(hook.server_name, parts.port or 443) if callers is not None else (None, "")
         headers = {**_HEADERS, "Authorization": f"Bearer {token}"} if token else _HEADERS
@@ -125,8 +127,8 @@ class WebhookClient:
             raise WebhookError(f'Post "{url}": {error}') from error
         found = json_object(data)
         if not 200 <= status <= 206:
-            refusal = data[:2048].decode("utf-8", "replace") if found is None else found
-            raise WebhookError(errors.from_body(status, refusal).message)
+            error_body = data[:2048].decode("utf-8", "replace") if found is None else found
+            raise WebhookError(errors.from_body(status, error_body).message)
         if found is None:
             raise WebhookError("the answer is not a JSON object")
         return found
@@ -155,8 +157,10 @@ class WebhookClient:
             except (ValueError, KubeConfigError) as error:
                 raise WebhookError(f"unable to load root certificates: {error}") from error
             at = address.host, address.port
-            made = Connections(origin, context, idle=IDLE_CONNECTIONS, connect_seconds=lambda: CONNECT_SECONDS, at=at)
-            self._connections.setdefault(key, made)
+            connections = Connections(
+                origin, context, idle=IDLE_CONNECTIONS, connect_seconds=lambda: CONNECT_SECONDS, at=at
+            )
+            self._connections.setdefault(key, connections)
             if len(self._connections) > MAX_SERVERS:
                 self._connections.popitem(last=False)  # idle connections close by themselves
         self._connections.move_to_end(key)
@@ -186,7 +190,7 @@ async def _post(
 
 
 def json_object(data: bytes) -> Obj | None:
-    """None if another server's answer is anything else."""
+    """Parses a response body as a JSON object. Returns None if it is anything else."""
     try:
         found = orjson.loads(data)
     except orjson.JSONDecodeError:

@@ -23,15 +23,15 @@ if TYPE_CHECKING:
 
 REGISTRATION = "admissionregistration.k8s.io"
 _POLICIES = ("ValidatingAdmissionPolicy", "MutatingAdmissionPolicy")
-#: The API's policies and webhooks never judge policies, nor its webhooks what configures them: a broken one could block
-#: its deletion. Those of files judge all.
+#: Policies and webhooks from the API never apply to policies, nor do those webhooks to webhook configurations: a broken
+#: one could block its own deletion. Static manifests apply to everything.
 POLICY_KINDS = frozenset((*_POLICIES, *(f"{kind}Binding" for kind in _POLICIES)))
 EXEMPT_KINDS = POLICY_KINDS | {"ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"}
 DEFAULT_SECONDS = 10
 
 
 class Webhook:
-    """One entry of a configuration that has defaults and is valid."""
+    """One webhook of a defaulted and validated webhook configuration."""
 
     def __init__(self, configuration: str, index: int, hook: Obj) -> None:
         self.name: str = hook["name"]
@@ -66,7 +66,7 @@ class Invocation(Struct, frozen=True):
 
 
 class Asked(Struct, frozen=True):
-    """Everything about a request that rules match."""
+    """The attributes of a request that admission rules match: resource, subresource, operation and scope."""
 
     info: ResourceInfo
     subresource: str
@@ -80,14 +80,14 @@ def asked_of(request: AdmissionRequest) -> Asked:
 
 
 def rank(obj: Obj) -> tuple[bool, str]:
-    """Whether the API has the object, and its name. Files have others, which have no uid: they come first."""
+    """Returns the sort key (comes from the API, name). Static manifests have no UID and sort first."""
     return "uid" in obj["metadata"], obj["metadata"]["name"]
 
 
 class Hooks:
-    """All mutating or all validating webhooks, sorted by the rank of their configuration and their place in it.
+    """All mutating or all validating webhooks, ordered by their configuration's `rank` and their index in it.
 
-    `listeners` hear of configurations in files, by plural.
+    `listeners`, keyed by resource plural, receive configurations from static manifests.
     """
 
     def __init__(self, objects: Objects, plural: str, catalog: Catalog) -> None:
@@ -107,60 +107,69 @@ class Hooks:
             name, hooks = new["metadata"]["name"], new.get("webhooks") or ()
             self._configurations[key] = tuple(Webhook(name, index, hook) for index, hook in enumerate(hooks))
 
-    def candidates(self, asked: Asked) -> tuple[Invocation, ...]:
+    def candidates(self, attributes: Asked) -> tuple[Invocation, ...]:
         """The webhooks whose rules match, in calling order."""
         if not self._configurations:
             return ()
         if self._generation != self._catalog.generation:
             self._known.clear()
             self._generation = self._catalog.generation
-        info = asked.info
-        key = (info.group, info.version, info.plural, asked.subresource, asked.operation, asked.namespaced)
+        info = attributes.info
+        key = (
+            info.group,
+            info.version,
+            info.plural,
+            attributes.subresource,
+            attributes.operation,
+            attributes.namespaced,
+        )
         found = self._known.get(key)
         if found is None:
-            found = self._known[key] = tuple(self._match(asked))
+            found = self._known[key] = tuple(self._match(attributes))
         return found
 
-    def _match(self, asked: Asked) -> Iterable[Invocation]:
-        others = equivalents(asked, self._catalog)
+    def _match(self, attributes: Asked) -> Iterable[Invocation]:
+        others = equivalents(attributes, self._catalog)
         for key in sorted(self._configurations):
-            if key[0] and asked.info.group == REGISTRATION and asked.info.kind in EXEMPT_KINDS:
+            if key[0] and attributes.info.group == REGISTRATION and attributes.info.kind in EXEMPT_KINDS:
                 return
             for hook in self._configurations[key]:
-                if any(matches(rule, asked, asked.info) for rule in hook.rules):
-                    yield Invocation(hook, asked.info)
+                if any(matches(rule, attributes, attributes.info) for rule in hook.rules):
+                    yield Invocation(hook, attributes.info)
                 elif hook.equivalent:
-                    seen = [one for rule in hook.rules for one in others if matches(rule, asked, one)]
+                    seen = [one for rule in hook.rules for one in others if matches(rule, attributes, one)]
                     if seen:
                         yield Invocation(hook, seen[0])
 
 
-def equivalents(asked: Asked, served: Iterable[ResourceInfo]) -> list[ResourceInfo]:
-    """Other groups and versions of the same stored objects; of a custom kind also those that are not served."""
-    info = asked.info
+def equivalents(attributes: Asked, served: Iterable[ResourceInfo]) -> list[ResourceInfo]:
+    """Returns the resource's other groups and versions for matchPolicy Equivalent, including a CRD's
+    unserved versions.
+    """
+    info = attributes.info
     return [
         one
         for one in (served if info.custom is None else info.custom.resources)
         if (one.etcd_prefix == info.etcd_prefix or one.group_resource == info.group_resource)
         and one.is_stored
         and (one.group, one.version) != (info.group, info.version)
-        and (not asked.subresource or one.subresource(asked.subresource) is not None)
+        and (not attributes.subresource or one.subresource(attributes.subresource) is not None)
     ]
 
 
 def selector_of(given: Obj | None) -> Selector:
-    """An absent selector matches everything, like an empty one, which the API's defaults insert."""
+    """Parses a namespaceSelector or objectSelector. A missing one matches everything, like the empty default."""
     return from_label_selector(given) if given else EVERYTHING
 
 
-def matches(rule: Obj, asked: Asked, info: ResourceInfo) -> bool:
+def matches(rule: Obj, attributes: Asked, info: ResourceInfo) -> bool:
     """Whether a rule would match the request if it had come for `info`."""
     scope = rule.get("scope") or "*"
-    if scope != "*" and (scope == "Namespaced") is not asked.namespaced:
+    if scope != "*" and (scope == "Namespaced") is not attributes.namespaced:
         return False
-    named = {f"{plural}/{part}" for plural in ("*", info.plural) for part in ("*", asked.subresource)}
+    named = {f"{plural}/{part}" for plural in ("*", info.plural) for part in ("*", attributes.subresource)}
     return (
-        is_listed(rule.get("operations"), asked.operation.value)
+        is_listed(rule.get("operations"), attributes.operation.value)
         and is_listed(rule.get("apiGroups"), info.group)
         and is_listed(rule.get("apiVersions"), info.version)
         and any((one if "/" in one else f"{one}/") in named for one in rule.get("resources") or ())

@@ -1,4 +1,4 @@
-"""AdmissionReview: makes the question to a webhook, and checks its answer."""
+"""Builds the AdmissionReview request for a webhook, and validates its response."""
 
 import base64
 import uuid
@@ -19,7 +19,7 @@ _OPTIONS = {"CREATE": "CreateOptions", "UPDATE": "UpdateOptions", "DELETE": "Del
 
 
 class BadReview(Exception):
-    """The webhook's answer does not fit the question."""
+    """The webhook's AdmissionReview response is invalid, or it supports no known review version."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class AdmissionResponse:
 
 
 def review_of(request: AdmissionRequest, invocation: Invocation, obj: Obj | None, old: Obj | None) -> Review:
-    """`obj` and `old` are in the version in which the webhook sees them. Raises BadReview."""
+    """Builds an AdmissionReview. `obj` and `old` are already in the webhook's version. Raises `BadReview`."""
     version = next((one for one in invocation.hook.versions if one in VERSIONS), None)
     if version is None:
         raise BadReview("webhook does not accept known AdmissionReview versions (v1, v1beta1)")
@@ -51,9 +51,9 @@ def review_of(request: AdmissionRequest, invocation: Invocation, obj: Obj | None
 
 def attributes(request: AdmissionRequest, seen: ResourceInfo) -> Obj:
     """The fields that describe the request, with empty uid and objects; the webhook gets the version `seen`."""
-    asked = request.requested or request.info
+    requested_info = request.requested or request.info
     body: Obj = {"uid": "", "kind": _kind(request, seen), "resource": _resource(seen)}
-    body["requestKind"], body["requestResource"] = _kind(request, asked), _resource(asked)
+    body["requestKind"], body["requestResource"] = _kind(request, requested_info), _resource(requested_info)
     if request.subresource:
         body["subResource"] = body["requestSubResource"] = request.subresource
     if request.name:
@@ -72,7 +72,7 @@ def attributes(request: AdmissionRequest, seen: ResourceInfo) -> Obj:
 
 
 def namespace_of(request: AdmissionRequest) -> str:
-    """A Namespace object counts as being in itself."""
+    """Returns the request's namespace for admission; for a Namespace object, its own name."""
     return request.name if request.info.group_resource == "namespaces" else request.namespace
 
 
@@ -86,7 +86,10 @@ def _resource(info: ResourceInfo) -> Obj:
 
 
 def read(review: Review, body: Obj, mutating: bool) -> AdmissionResponse:
-    """Raises BadReview. Answers in v1beta1 are checked less strictly, as in upstream, since old webhooks rely on it."""
+    """Validates and parses a webhook's AdmissionReview response. Raises `BadReview`.
+
+    As in upstream, v1beta1 responses are checked less strictly, since old webhooks rely on that.
+    """
     response = body.get("response")
     if not isinstance(response, dict):
         raise BadReview("webhook response was absent")
@@ -131,12 +134,14 @@ def _check(review: Review, body: Obj, response: Obj, patch: bytes, patch_type: A
 
 
 def denial(name: str, result: Obj | None) -> StatusError:
-    """The webhook's Status with our text in front; its code is at least 400."""
+    """Builds the "admission webhook denied the request" error from the webhook's Status, with a code of
+    at least 400.
+    """
     given = result or {}
     code = given.get("code")
-    reason, said = str(given.get("reason") or ""), str(given.get("message") or "")
+    reason, message = str(given.get("reason") or ""), str(given.get("message") or "")
     text = f'admission webhook "{name}" denied the request'
-    text += f": {said or reason}" if said or reason else " without explanation"
+    text += f": {message or reason}" if message or reason else " without explanation"
     details = given.get("details")
     code = code if isinstance(code, int) and 400 <= code <= 599 else 400
     return StatusError(code, reason, text, details if isinstance(details, dict) else None)

@@ -1,6 +1,6 @@
-"""Asks a server that a kubeconfig names: whose a token is, whether a user has a right, or which images pods may use.
+"""The client for webhooks configured by a kubeconfig: TokenReview, SubjectAccessReview and ImageReview.
 
-Sends one POST with a review object and gets one of the same kind back. Temporary failures are retried.
+POSTs a review object and expects one of the same kind in response. Transient failures are retried.
 """
 
 from __future__ import annotations  # or they would load httpx
@@ -48,7 +48,7 @@ class ConfiguredServer:
         )
 
     async def post(self, body: bytes, query: bytes = b"") -> httpx.Response:
-        """Raises WebhookError, whose cause is httpx' error, if there is no answer."""
+        """POSTs JSON to the webhook. Raises WebhookError, chained to the httpx error, if there is no response."""
         url, name = self.url, self.config.tls_server_name
         headers = {"content-type": "application/json", "accept": "application/json"}
         if token := await asyncio.to_thread(self._token.token, self._clock.monotonic()):
@@ -67,7 +67,9 @@ class ConfiguredServer:
 
 class ReviewClient:
     def __init__(self, path: str, clock: Clock, seconds: float = 0.0, first_pause: float = FIRST_PAUSE_SECONDS) -> None:
-        """`seconds` limits each question; the server is told. Raises ValueError naming the file and what is wrong."""
+        """`seconds` is the timeout of each call, also sent to the server. Raises ValueError for an invalid
+        kubeconfig.
+        """
         self._server = ConfiguredServer(path, clock)
         self._clock = clock
         self._seconds = seconds or ANSWER_SECONDS
@@ -76,7 +78,10 @@ class ReviewClient:
         self.close = self._server.close
 
     async def ask(self, review: Obj, shape: type[T]) -> T:
-        """The answer's `status`. Raises WebhookError, also if it has not this shape: "false" is not False."""
+        """Sends a review, with retries, and returns the response's `status` decoded as `shape`.
+
+        Raises WebhookError, also on a type mismatch, such as the string "false" for a boolean.
+        """
         for attempt in range(TRIES):
             if attempt:
                 await self._clock.sleep(self._first_pause * PAUSE_FACTOR ** (attempt - 1))

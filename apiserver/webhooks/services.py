@@ -32,7 +32,7 @@ class Address:
 
 
 class ServiceResolver:
-    """Returns one of the ready endpoints, chosen at random; `may_go` says which addresses are allowed."""
+    """Resolves a Service to a random ready endpoint, among the addresses that pass the proxy address check."""
 
     def __init__(self, objects: Objects, rng: Rng, may_go: Callable[[str], bool] = destinations.may_go) -> None:
         self._objects = objects
@@ -40,7 +40,9 @@ class ServiceResolver:
         self._may_go = may_go
 
     def resolve(self, namespace: str, name: str, port: int) -> Address:
-        """Raises StatusError: 404 for an absent Service, 503 for one without that port or without endpoints."""
+        """Returns an address for a Service port. Raises StatusError 404 for no Service, 503 for no such port or
+        endpoints.
+        """
         service = self._objects.get(SERVICES, namespace, name)
         if service is None:
             raise errors.not_found("service", "", name)
@@ -65,7 +67,7 @@ class ServiceResolver:
 
 
 def port_name(service: Obj, number: int) -> str:
-    """Raises StatusError 503 if the Service has no such port."""
+    """Returns the name of the Service port with this number. Raises StatusError 503 if there is none."""
     name = service["metadata"]["name"]
     for port in service["spec"].get("ports") or ():
         if port["port"] == number:
@@ -98,7 +100,7 @@ def chain(error: BaseException) -> Iterator[BaseException]:
 
 
 def describe(error: BaseException, authority: str, server_name: str) -> str:
-    """Why the call of `authority` (host:port) failed."""
+    """Formats a failure to connect to `authority` (host:port) as Go would."""
     causes = list(chain(error))
     for cause in causes:
         if isinstance(cause, ssl.SSLCertVerificationError):

@@ -85,7 +85,7 @@ class ServerCall(Http2Stream):
         return self.id not in self._connection.streams
 
     def until_over(self) -> asyncio.Future[None]:
-        """A future that is done when the call has ended."""
+        """Returns a future that is done when the call has ended."""
         if self.task is not None:
             return self.task
         self.over = asyncio.get_running_loop().create_future()

@@ -1,4 +1,4 @@
-"""A server's TLS context that follows its files, so that replaced certificates need no restart."""
+"""A server TLS context that reloads its files, so that certificate rotation needs no restart."""
 
 import logging
 import os
@@ -10,7 +10,7 @@ log = logging.getLogger(__name__)
 
 
 def server_context(tls: ServerTls) -> ssl.SSLContext:
-    """Raises OSError (ssl.SSLError is one) if certificate and key are missing or do not match."""
+    """Builds a server TLS context. Raises OSError if certificate and key are missing or do not match."""
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     tls.handshakes.limit(context)
     context.load_cert_chain(tls.certificate_file, tls.key_file)
@@ -22,7 +22,7 @@ def server_context(tls: ServerTls) -> ssl.SSLContext:
 
 
 class FollowingContext:
-    """Listen with `context`. Each handshake uses the present files; existing connections keep their certificate."""
+    """Reloads changed certificate files at each handshake of `context`. Existing connections are not affected."""
 
     def __init__(self, tls: ServerTls) -> None:
         self._tls = tls

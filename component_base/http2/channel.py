@@ -96,7 +96,7 @@ class RequestStream:
             self._connection.send_message(self._call, request, at_once=True)
 
     def cancel(self) -> None:
-        """The reader of the responses gets those that have arrived, then RpcError CANCELLED."""
+        """Cancels the call. Its reader gets the responses already received, then RpcError CANCELLED."""
         self._connection.end(self._call, Code.CANCELLED, "the client has cancelled the call")
 
     @property
@@ -104,7 +104,7 @@ class RequestStream:
         return bool(self._call.unsent) or self._connection.is_paused
 
     def copy_socket(self) -> socket.socket | None:
-        """For `unheard.is_unheard`, on any thread. The connection stays open until the copy is closed, too."""
+        """Duplicates the socket for `is_unheard`, on any thread. The connection stays open until the copy is closed."""
         found = self._connection.transport.get_extra_info("socket")
         return None if found is None else found.dup()
 
@@ -231,7 +231,7 @@ class _ClientConnection(Http2Connection):
 
 @functools.lru_cache(maxsize=64)
 def _outcome(headers: Headers, ends: bool) -> tuple[Code, str] | None:
-    """The status of a call that has ended, None if it continues. Cached, since most answers have the same headers."""
+    """The status of a call that has ended, None if it continues. Cached, since most responses have the same headers."""
     found = dict(headers)
     if "grpc-status" in found:
         return _CODES.get(found["grpc-status"], Code.UNKNOWN), unquote(found.get("grpc-message", ""))
@@ -241,7 +241,7 @@ def _outcome(headers: Headers, ends: bool) -> tuple[Code, str] | None:
 
 
 class Http2Channel:
-    """Keeps one connection and reopens it when needed. `target` is `host:port` or `unix:///path`."""
+    """A gRPC client channel with one connection, reopened as needed. `target` is `host:port` or `unix:///path`."""
 
     def __init__(
         self,
@@ -362,7 +362,7 @@ class Http2Channel:
         self.close_now()
 
     def close_now(self, aborts: bool = False) -> None:
-        """With `aborts`, sockets close without waiting for the peer, which may have stopped reading."""
+        """Closes the channel. With `aborts`, it does not wait for the peer, which may have stopped reading."""
         self._is_closed = True
         self.stop_connecting()
         for connection in self._opened:
@@ -372,7 +372,7 @@ class Http2Channel:
                 connection.close()
 
     def stop_connecting(self) -> None:
-        """Calls that wait for the connection fail at once."""
+        """Cancels the connection attempt; calls that wait for it fail at once."""
         if self._connecting is not None:
             self._connecting.cancel()
 

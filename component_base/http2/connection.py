@@ -1,6 +1,6 @@
 """What client and server connections of HTTP/2 share: frames, flow control, pings, and closing.
 
-Everything written in one turn of the event loop is sent at its end, so that calls share a system call.
+Everything written in one event-loop iteration is sent at its end, so that calls share a system call.
 """
 
 import asyncio
@@ -82,7 +82,10 @@ def _unpadded(payload: bytes) -> bytes:
 
 
 class Http2Connection(asyncio.Protocol):
-    """Subclasses implement callbacks for headers, messages and resets, and send with `write` and `send_message`."""
+    """Base class of HTTP/2 client and server connections.
+
+    Subclasses implement callbacks for headers, messages and resets, and send with `write` and `send_message`.
+    """
 
     def __init__(
         self,
@@ -135,16 +138,16 @@ class Http2Connection(asyncio.Protocol):
     def on_reset(self, stream: Any, code: int) -> None: ...
     def on_too_large(self, stream: Any, size: int) -> None: ...
     def on_message(self, stream: Any) -> None:
-        """The stream has a new message, or has ended."""
+        """Called when the stream has a new message, or has ended."""
 
     def on_goaway(self, last_stream_id: int) -> None:
-        """The peer accepts no new streams."""
+        """Called on GOAWAY: the peer accepts no new streams."""
 
     def on_bytes(self, stream: Any, payload: bytes) -> None:
-        """More of the body of a plain stream has arrived."""
+        """Called with more body bytes of a non-gRPC stream."""
 
     def on_compressed(self, stream: Any, message: bytes) -> bytes | None:
-        """Decompresses the message; returns None if it refused the call because of it."""
+        """Decompresses the message; returns None if it rejected the call because of it."""
         raise ConnectionFault(PROTOCOL_ERROR, "compressed messages were not agreed on")
 
     # -- Called by asyncio
@@ -270,7 +273,7 @@ class Http2Connection(asyncio.Protocol):
             raise ConnectionFault(PROTOCOL_ERROR, "push is not accepted")
 
     def count_waste(self) -> None:
-        """A peer that keeps resetting calls, or the like, would keep us busy for nothing (CVE-2023-44487)."""
+        """Counts a stream reset or similar wasted work; raises on a flood (Rapid Reset, CVE-2023-44487)."""
         now = self._loop.time()
         self._resets = max(0.0, self._resets - (now - self._reset_at) * _RESETS_PER_SECOND) + 1
         self._reset_at = now
@@ -356,7 +359,7 @@ class Http2Connection(asyncio.Protocol):
             stream.messages.append(unpacked)
 
     def credit(self, stream: Http2Stream) -> None:
-        """Allows the peer to send more, unless the reader is far behind."""
+        """Sends a WINDOW_UPDATE for the stream when due, unless its reader is far behind."""
         is_due = stream.uncredited > self._stream_window // 2
         if is_due and len(stream.messages) < 16 and not stream.is_held and not stream.ended:
             self.write(frame(WINDOW_UPDATE, 0, stream.id, stream.uncredited.to_bytes(4, "big")))
@@ -404,7 +407,7 @@ class Http2Connection(asyncio.Protocol):
     # -- Sending
 
     def write(self, data: bytes, at_once: bool = False) -> None:
-        """Queues data; everything written in one turn of the event loop is sent together at its end, or `at_once`."""
+        """Queues data; everything written in one event-loop iteration is sent together at its end, or `at_once`."""
         if not (self._out or at_once):
             self._loop.call_soon(self.flush)
         self._out.append(data)
@@ -437,7 +440,7 @@ class Http2Connection(asyncio.Protocol):
     def send_message(
         self, stream: Http2Stream, message: bytes, after: bytes = b"", ends: bool = False, at_once: bool = False
     ) -> None:
-        """The frames `after` follow when the whole message has been sent. `ends` closes our side of the stream."""
+        """Sends a gRPC message, followed by the frames in `after`. `ends` half-closes the stream."""
         self.has_answered = True
         size = len(message) + 5
         if not stream.unsent and size <= self._max_frame and size <= stream.window and size <= self._window:

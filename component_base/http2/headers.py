@@ -39,7 +39,7 @@ CUT: Final = ("", "")
 
 
 class HeaderError(Exception):
-    """The connection must close, since its header table is no longer in step with the peer's."""
+    """An HPACK decoding error. The connection must close, since its header table is out of sync with the peer's."""
 
 
 class HeaderDecoder:
@@ -100,7 +100,7 @@ class HeaderDecoder:
             if total > _HOPELESS_BYTES:
                 raise ValueError("headers are too large")
             headers.append(header)
-        # The trouble of one call: all others still need the table that follows from it.
+        # Oversized headers fail only their own call: the others still need the resulting dynamic table.
         most_bytes = min(self._most_bytes, 4 * _TABLE_BYTES + 10 * end)  # only repeats unfold to more
         if total > most_bytes or len(headers) > MAX_FIELDS:
             return (*((name, value[:_KEPT_TEXT]) for name, value in headers[:100]), CUT)
@@ -170,7 +170,7 @@ def _field(name: bytes, value: bytes) -> bytes:
 
 
 def encode_head(fields: list[tuple[bytes, bytes]]) -> bytes:
-    """A whole block, without fields that only HTTP/1.1 has. Raises ValueError for a line break."""
+    """Encodes a header block, omitting HTTP/1.1-only fields. Raises ValueError for a line break in a value."""
     parts = [b"\x20"]  # says that we use no table: some peers allow none
     for name, value in fields:
         if 10 in value or 13 in value:

@@ -1,8 +1,8 @@
-"""Hosts `rpc.Service` objects over HTTP/2 on asyncio: behaves like grpcio's server, at a lower cost per call.
+"""A gRPC server for `RpcService` objects on asyncio: behaves like grpcio's, at a lower cost per call.
 
-If the handler lacks a method, the answer is UNIMPLEMENTED. An exception other than RpcError is logged, and the answer
-is INTERNAL without its text. The handler's task is cancelled when the peer cancels the call or its deadline passes.
-`plain` answers all other requests, over HTTP/1.1 and HTTP/2, for health, version and metrics.
+A method that the handler lacks returns UNIMPLEMENTED. An exception other than RpcError is logged, and returns INTERNAL
+without its text. The handler's task is cancelled when the peer cancels the call or its deadline passes. `plain` serves
+all other requests, over HTTP/1.1 and HTTP/2, for health, version and metrics.
 """
 
 import asyncio
@@ -67,6 +67,8 @@ _UNITS: Final = {"H": 3600.0, "M": 60.0, "S": 1.0, "m": 1e-3, "u": 1e-6, "n": 1e
 
 
 class ServerConnection(Http2Connection):
+    """One accepted connection of the gRPC server; it also serves plain HTTP/1.1 and HTTP/2 requests."""
+
     def __init__(self, host: "Http2Host") -> None:
         super().__init__(host.max_message_bytes, host.keepalive)
         self._host = host
@@ -413,7 +415,7 @@ class ServerConnection(Http2Connection):
         self.write(frame(HEADERS, END_HEADERS | END_STREAM, stream_id, block))
 
     def _leave(self, call: ServerCall) -> None:
-        """Forgets an answered call when its whole answer has been sent."""
+        """Forgets a completed call when its whole response has been sent."""
         if call.timer is not None:
             call.timer.cancel()
         call.settle()
@@ -437,10 +439,10 @@ class ServerConnection(Http2Connection):
 
 
 class Http2Host:
-    """Call `add_listener`, then `start`. `stop` gives running calls its grace period to finish.
+    """A gRPC server. Call `add_listener`, then `start`; `stop` gives running calls a grace period.
 
-    Connections are refused until `start`, so that no client waits for a host that takes long to start. Services that
-    need the bound addresses can be added with `offer` in between.
+    Connections are refused until `start`, so that no client waits for a slow startup. Services that need the bound
+    addresses can be added with `offer` in between.
     """
 
     def __init__(
@@ -475,7 +477,7 @@ class Http2Host:
                 self.methods[hosted.path] = hosted
 
     def add_listener(self, address: str, tls: ServerTls | None = None, named: str = "") -> int:
-        """Binds `host:port` or `unix:///path`; returns the port. An OSError calls the address as it is `named`."""
+        """Binds `host:port` or `unix:///path` and returns the port. `named` is the address to show in an OSError."""
         try:
             listener, port = _bind(address)
         except OSError as error:
@@ -485,7 +487,7 @@ class Http2Host:
         return port
 
     def heir(self, services: Sequence[RpcService]) -> "Http2Host":
-        """A host for another event loop, on the same ports. They stay open when this one stops."""
+        """Returns a server for another event loop on the same ports, which stay open when this server stops."""
         heir = Http2Host(services, self.max_message_bytes, self.keepalive, self.plain, self.admits)
         heir._listeners = [(listener.dup(), tls) for listener, tls in self._listeners]
         return heir
@@ -513,7 +515,7 @@ class Http2Host:
                 self._servers.append(Listener(listener, protocols, tls is not None))
 
     def cut_off(self) -> None:
-        """Lets no byte leave from now on, not even of answers that wait to be sent; `stop` does the rest."""
+        """Closes the listeners and aborts all connections, dropping unsent responses. Call `stop` afterwards."""
         self.is_stopping = True
         for server in self._servers:
             server.close()

@@ -24,7 +24,7 @@ _PREPARED.decompress(int(_BITS[::-1], 2).to_bytes(len(_BITS) // 8, "little"))
 
 
 def decode(coded: bytes) -> bytes:
-    """Raises hpack's HPACKError."""
+    """Decodes a Huffman-coded HPACK string. Raises HPACKError."""
     text = _PREPARED.copy().decompress(coded.translate(_MIRRORED) + b"\xff\xff")
     padding = 8 * len(coded) - sum(text.translate(_LENGTHS))
     return text if 0 <= padding < 8 else decode_huffman(coded)  # a rare byte has ended it early, or it is not valid

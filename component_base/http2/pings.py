@@ -1,4 +1,4 @@
-"""Pings in both directions: checks whether a silent peer is still alive, and answers the peer's pings."""
+"""HTTP/2 keepalive: pings a silent peer, and acknowledges and rate-limits the peer's pings."""
 
 from __future__ import annotations
 
@@ -85,8 +85,10 @@ class Pings:
     # -- The peer's pings
 
     def answer(self, connection: Http2Connection, pong: bytes) -> None:
-        """Go's clients ping after nearly every answer, to measure the line's speed. While calls are running, the answer
-        waits for the next data to be sent: alone it would cost both sides a system call and a wake-up.
+        """Queues a PING acknowledgement.
+
+        Go clients ping after nearly every response to estimate bandwidth. While calls are running, the acknowledgement
+        waits for the next data: alone it would cost both sides a system call and a wake-up.
         """
         self.pongs += pong
         if not connection.streams or len(self.pongs) > _PATIENCE_BYTES:

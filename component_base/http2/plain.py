@@ -1,6 +1,6 @@
 """Requests that are not gRPC calls, on a gRPC host's port: over HTTP/1.1, and over HTTP/2 as curl sends them with TLS.
 
-A request is read completely before it is served; the answer may be a stream. A body may be twice as large as a gRPC
+A request is read completely before it is served; the response may be a stream. A body may be twice as large as a gRPC
 message, since text takes more room. `Http1` is the HTTP/1.1 side of one connection.
 """
 
@@ -36,6 +36,8 @@ _PHRASES: Final = {status.value: status.phrase for status in HTTPStatus}
 
 @dataclass(frozen=True, slots=True)
 class PlainRequest:
+    """A non-gRPC HTTP request received on a gRPC port."""
+
     method: str
     path: str
     query: str = ""
@@ -53,6 +55,8 @@ class PlainRequest:
 
 @dataclass(frozen=True, slots=True)
 class PlainResponse:
+    """The response to a non-gRPC request; the body may be streamed."""
+
     status: int
     content_type: str
     body: bytes | AsyncGenerator[bytes]
@@ -109,9 +113,9 @@ class Exchange(Http2Stream):
         self.task = spawn(self._answer(connection, serve), "HTTP/2 request")
 
     async def _answer(self, connection: "ServerConnection", serve: ServePlain) -> None:
-        told = dict(self._headers)
-        method = told.get(":method", "")
-        request = _request(connection, method, told.get(":path", ""), told, bytes(self.begun))
+        headers = dict(self._headers)
+        method = headers.get(":method", "")
+        request = _request(connection, method, headers.get(":path", ""), headers, bytes(self.begun))
         response = await _served(connection, serve, request)
         lines = ((":status", str(response.status)), ("content-type", response.content_type))
         more = tuple((name.lower(), value) for name, value in response.headers)
@@ -213,7 +217,7 @@ class Http1:
     # -- Answers
 
     def _end(self, status: int, reason: bytes) -> None:
-        """Refuses a request that has not been read completely."""
+        """Rejects a request that has not been read completely."""
         if self._is_over or self._connection.is_closed:
             return
         self._is_over = True

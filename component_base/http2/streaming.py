@@ -9,7 +9,10 @@ Take = Callable[[], Awaitable[Any]]
 
 
 async def responses_of(begin: Callable[[], Awaitable[tuple[Take, Callable[[], None]]]]) -> AsyncGenerator[Any, None]:
-    """`begin` runs when the first response is requested; it returns what takes a response, and what ends the call."""
+    """Yields the responses of a streaming call.
+
+    `begin` runs on the first iteration; it returns a function that reads a response and one that ends the call.
+    """
     take, end = await begin()
     try:
         while (message := await take()) is not None:
@@ -24,7 +27,7 @@ async def each_of(take: Take) -> AsyncGenerator[Any, None]:
 
 
 async def parts_of(body: bytes | AsyncGenerator[bytes], method: str) -> AsyncGenerator[bytes]:
-    """Yields the parts of the answer to a plain request."""
+    """Yields the body chunks of a non-gRPC response."""
     if isinstance(body, bytes):
         if method != "HEAD":
             yield body

@@ -20,7 +20,7 @@ _NO_TLS = b"HTTP/1.0 400 Bad Request\r\n\r\nThis port speaks HTTPS: begin the UR
 
 
 class TlsConnection(asyncio.Protocol, asyncio.Transport):
-    """After the handshake, `protocols` gets the name that was agreed on, if any (ALPN, RFC 7301)."""
+    """A server-side TLS transport. After the handshake, `protocols` gets the ALPN protocol, if any (RFC 7301)."""
 
     def __init__(self, context: ssl.SSLContext, protocols: Callable[[str | None], asyncio.Protocol]) -> None:
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -108,7 +108,7 @@ class TlsConnection(asyncio.Protocol, asyncio.Transport):
             self.abort()
 
     def close(self) -> None:
-        """Drops what still arrives until the client closes, too: a reset could destroy the last answer."""
+        """Drops what still arrives until the client closes, too: a reset could destroy the last response."""
         if self.is_closing():
             return
         self._is_closed = True

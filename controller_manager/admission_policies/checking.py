@@ -1,4 +1,4 @@
-"""Finds expressions of a policy that cannot be correct for the kinds in its rules."""
+"""Type-checks the CEL expressions of a ValidatingAdmissionPolicy against the kinds that it matches."""
 
 from collections.abc import Iterable
 
@@ -22,7 +22,12 @@ def named_resources(policy: Obj) -> list[tuple[str, str, str]]:
         if any("*" in one for one in (*groups, *versions)):
             continue
         plurals = [one for one in rule.get("resources") or () if "*" not in one and "/" not in one]
-        found += [(one, two, three) for one in sorted(groups) for two in sorted(versions) for three in sorted(plurals)]
+        found += [
+            (one, version, plural)
+            for one in sorted(groups)
+            for version in sorted(versions)
+            for plural in sorted(plurals)
+        ]
     return list(dict.fromkeys(found))[:MOST_TYPES]
 
 
@@ -33,10 +38,12 @@ def warnings(policy: Obj, kinds: Iterable[tuple[Kind, Type]], params: Type | Non
     for index, validation in enumerate(spec.get("validations") or ()):
         for field in ("expression", "messageExpression"):
             text = validation.get(field) or ""
-            judged = ((kind, _wrong(spec, text, what, params, known)) for kind, what in checked)
-            said = [f"{group}/{version}, Kind={name}: {wrong}\n" for (group, version, name), wrong in judged if wrong]
-            if said:
-                found.append({"fieldRef": f"spec.validations[{index}].{field}", "warning": "\n".join(said)})
+            results = ((kind, _wrong(spec, text, what, params, known)) for kind, what in checked)
+            messages = [
+                f"{group}/{version}, Kind={name}: {wrong}\n" for (group, version, name), wrong in results if wrong
+            ]
+            if messages:
+                found.append({"fieldRef": f"spec.validations[{index}].{field}", "warning": "\n".join(messages)})
     return found
 
 

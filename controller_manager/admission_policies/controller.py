@@ -19,7 +19,7 @@ MANAGER = "validatingadmissionpolicy-status"
 
 
 class PolicyStatusController(Syncer):
-    """Checks each policy once per generation."""
+    """Type-checks each ValidatingAdmissionPolicy once per generation and writes its status."""
 
     name = "validatingadmissionpolicy-status"
 

@@ -1,8 +1,8 @@
-"""Approves signing requests of nodes automatically, if the requester has the right to it.
+"""Auto-approves the CertificateSigningRequests (CSRs) of nodes if the requester has RBAC permission.
 
-As in upstream, that right is `create` on certificatesigningrequests/nodeclient for a first certificate (bootstrap
-tokens), and on /selfnodeclient for a renewal (nodes). We have added /nodeagent and /selfnodeagent, for the user of a
-node's proxy and DNS server, and /selfnodeserving.
+As in upstream, that is `create` on certificatesigningrequests/nodeclient for a first certificate (bootstrap tokens),
+and on /selfnodeclient for a renewal (nodes). skiff adds /selfnodeserving, and /nodeagent and /selfnodeagent for the
+user of a node's proxy and DNS server.
 """
 
 import logging
@@ -46,36 +46,38 @@ DECIDED = ("Approved", "Denied")
 
 
 def questions(csr: CertificateSigningRequest) -> list[tuple[str, str]]:
-    """(subresource for the right, message for the condition), in order; the first allowed one approves the request."""
+    """Returns the (subresource, approval message) pairs to authorize for a CSR; the first allowed pair approves it."""
     subject, spec = subjects.subject_of(csr.spec.request), csr.spec
     # An invalid name is never taken and cannot be revoked, and in a URL it could stand for another Node.
     if subject is None or dns1123_subdomain(subject.node_name):
         return []
-    found, told = [], "Auto approving {} certificate after SubjectAccessReview."
+    found, template = [], "Auto approving {} certificate after SubjectAccessReview."
     is_own = spec.username == subject.name
     if spec.signerName == KUBELET_CLIENT_SIGNER and subjects.is_node_client(spec.usages, subject):
         if is_own:
-            found.append(("selfnodeclient", told.format("self kubelet client")))
-        found.append(("nodeclient", told.format("kubelet client")))
+            found.append(("selfnodeclient", template.format("self kubelet client")))
+        found.append(("nodeclient", template.format("kubelet client")))
     elif spec.signerName == CLIENT_SIGNER and subjects.is_node_agent(spec.usages, subject):
         if spec.username == subjects.NODE_PREFIX + subject.name.removeprefix(subjects.AGENT_PREFIX):
-            found.append(("selfnodeagent", told.format("self node agent")))
-        found.append(("nodeagent", told.format("node agent")))
+            found.append(("selfnodeagent", template.format("self node agent")))
+        found.append(("nodeagent", template.format("node agent")))
     elif spec.signerName == KUBELET_SERVING_SIGNER and is_own and subjects.is_node_serving(spec.usages, subject):
-        found.append((SELF_SERVING, told.format("self kubelet serving")))
+        found.append((SELF_SERVING, template.format("self kubelet serving")))
     return found
 
 
-async def add_condition(client: RestClient, judged: Meta, subresource: str, said: Obj, now: float) -> None:
-    """Is refused if the request has changed since it was judged: it may be another one of the same name."""
-    current = await client.get(path := judged.path(COLLECTION))
-    current["metadata"]["resourceVersion"] = judged.resourceVersion
-    condition = {**said, "status": "True", "lastUpdateTime": timestamps.format(now)}
+async def add_condition(client: RestClient, meta: Meta, subresource: str, fields: Obj, now: float) -> None:
+    """Adds a condition to a CSR. Fails if the CSR changed after evaluation: it may be another of the same name."""
+    current = await client.get(path := meta.path(COLLECTION))
+    current["metadata"]["resourceVersion"] = meta.resourceVersion
+    condition = {**fields, "status": "True", "lastUpdateTime": timestamps.format(now)}
     current.setdefault("status", {}).setdefault("conditions", []).append(condition)
     await client.replace(f"{path}/{subresource}", current)
 
 
 class ApprovalController(Syncer):
+    """Approves node CSRs after a SubjectAccessReview."""
+
     name = "csrapproving"
 
     def __init__(self, informers: Informers, client: RestClient) -> None:
@@ -93,12 +95,12 @@ class ApprovalController(Syncer):
             return None
         name = subject.node_name
         for subresource, message in questions(csr):
-            if subresource == SELF_SERVING and (refusal := await self._serving_refusal(subject, name)):
+            if subresource == SELF_SERVING and (denial := await self._serving_refusal(subject, name)):
                 # A new node may send its request a moment before its addresses are known here.
                 age = now - timestamps.parse_or(csr.metadata.creationTimestamp, 0.0)
                 if age < SERVING_PATIENCE_SECONDS:
                     return SERVING_PATIENCE_SECONDS / 20
-                log.warning("signing request %s is left to people: %s", key, refusal)
+                log.warning("signing request %s is left to people: %s", key, denial)
                 return None
             if not await self._is_allowed(csr, subresource):
                 continue
@@ -140,13 +142,15 @@ APISERVER = "default/kubernetes"
 
 
 class ServingNames:
+    """Checks that a kubelet serving CSR requests only the node's own DNS name and IP addresses."""
+
     def __init__(self, informers: Informers) -> None:
         self._nodes = informers.of("/api/v1/nodes", Node)
         self._services = informers.of("/api/v1/services", Service)
         self._endpoints = informers.of("/api/v1/endpoints", Endpoints)
 
     def refusal(self, subject: subjects.Subject, node: Obj) -> str:
-        """Why the node cannot have this certificate; "" if it can. `node` is its present state in the apiserver."""
+        """Returns why the node may not have this certificate, or "". `node` is the live object from the apiserver."""
         name = str(node["metadata"]["name"])
         own = {plain(str(each.get("address"))) for each in (node.get("status") or {}).get("addresses") or ()}
         wanted = {plain(address) for address in subject.ips}

@@ -1,6 +1,7 @@
-"""Publishes the authority of the apiserver for pods: as a ConfigMap in every namespace, and as a ClusterTrustBundle
-(upstream's pkg/controller/certificates, rootcacertpublisher and clustertrustbundlepublisher). Others' changes are
-undone.
+"""Publishes the apiserver's CA bundle for pods, as a ConfigMap in every namespace and as a ClusterTrustBundle.
+
+Changes by others are reverted. Upstream: pkg/controller/certificates, rootcacertpublisher and
+clustertrustbundlepublisher.
 """
 
 import hashlib
@@ -25,6 +26,8 @@ TEXT = (
 
 
 class RootCaPublisher(Controller):
+    """Maintains the ConfigMap kube-root-ca.crt in every namespace."""
+
     name = "root-ca-certificate-publisher"
 
     def __init__(self, informers: Informers, root_ca: str) -> None:
@@ -55,7 +58,9 @@ class RootCaPublisher(Controller):
 
 
 class TrustBundlePublisher(Controller):
-    """The bundle's name contains a hash of its content, so that another authority gets another bundle."""
+    """Publishes the apiserver's CA as a ClusterTrustBundle, named by content hash so that a new CA gets a
+    new bundle.
+    """
 
     name = "kube-apiserver-serving-clustertrustbundle-publisher"
 

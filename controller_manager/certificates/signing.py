@@ -1,5 +1,6 @@
-"""Signs approved requests, for each signer with its own authority and limits; removes old requests (upstream's
-pkg/controller/certificates, signer and cleaner).
+"""Signs approved CertificateSigningRequests with each signer's CA and limits, and deletes old requests.
+
+Upstream: pkg/controller/certificates, signer and cleaner.
 """
 
 import base64
@@ -39,12 +40,12 @@ PURPOSES = {
     "microsoft sgc": "1.3.6.1.4.1.311.10.3.3",
     "netscape sgc": "2.16.840.1.113730.4.1",
 }
-#: Those of the others whose names differ.
+#: Key usages whose names differ between CSRs and `cryptography`.
 KEY_USAGES = {"signing": "digital_signature", "cert sign": "key_cert_sign"}
 
 
 def refusal(csr: CertificateSigningRequest, subject: Subject) -> str:
-    """Why this signer must not sign the request; "" if it may."""
+    """Returns why the signer must reject the CSR, or "" if it is valid."""
     signer, usages = csr.spec.signerName, csr.spec.usages
     if signer == approval.KUBELET_CLIENT_SIGNER and not is_node_client(usages, subject):
         return "the request is not for a node's client certificate"
@@ -58,6 +59,8 @@ def refusal(csr: CertificateSigningRequest, subject: Subject) -> str:
 
 
 class SigningController(Syncer):
+    """Issues certificates for approved CertificateSigningRequests."""
+
     name = "csrsigning"
 
     def __init__(
@@ -85,8 +88,8 @@ class SigningController(Syncer):
         if revoked.revokes(User(csr.spec.username, tuple(csr.spec.groups), csr.spec.uid, extra)):
             problem = "the requester's credential was revoked"
         if subject is None or problem:
-            said = {"type": "Failed", "reason": "SignerValidationFailure", "message": problem}
-            await add_condition(self._client, csr.metadata, "status", said, now)
+            failure = {"type": "Failed", "reason": "SignerValidationFailure", "message": problem}
+            await add_condition(self._client, csr.metadata, "status", failure, now)
             return None
         status = {"certificate": base64.b64encode(self._sign(csr, subject, revoked)).decode()}
         body = {"metadata": {"resourceVersion": csr.metadata.resourceVersion}, "status": status}
@@ -97,8 +100,8 @@ class SigningController(Syncer):
         parsed = x509.load_pem_x509_csr(base64.b64decode(csr.spec.request))
         key = parsed.public_key()
         assert isinstance(key, PublicKey), type(key)  # guaranteed, since the request has a subject
-        asked = csr.spec.expirationSeconds
-        seconds = self._longest if asked is None else min(self._longest, max(MIN_SECONDS, asked))
+        requested = csr.spec.expirationSeconds
+        seconds = self._longest if requested is None else min(self._longest, max(MIN_SECONDS, requested))
         others = (one for one in subject.others if isinstance(one, x509.RFC822Name | x509.UniformResourceIdentifier))
         generation = subject_name("", revoked.groups_for(subject.name))
         return self.authorities[csr.spec.signerName].sign(
@@ -112,7 +115,7 @@ class SigningController(Syncer):
 
 
 class RequestCleaner(Controller):
-    """Removes old requests for certificates, or those for the certificates of pods."""
+    """Deletes old CertificateSigningRequests or PodCertificateRequests."""
 
     def __init__(self, informers: Informers, collection: str = COLLECTION) -> None:
         self.name = "csrcleaner" if collection == COLLECTION else "podcertificaterequest-cleaner"

@@ -21,7 +21,10 @@ INVALID = (
 
 @dataclass(frozen=True, slots=True)
 class Subject:
-    """`name` is the only common name: requests with several are refused, so that every reader sees the same name."""
+    """The subject and SANs of a CSR.
+
+    `name` is the only common name: CSRs with several are rejected, so that every reader sees the same name.
+    """
 
     name: str
     organizations: tuple[str, ...]
@@ -36,7 +39,7 @@ class Subject:
 
     @property
     def node_name(self) -> str:
-        """The node for which the request of a kubelet or agent is. It is not validated."""
+        """The node name in the common name of a kubelet or node agent. It is not validated."""
         return self.name.removeprefix(NODE_PREFIX if self.is_node else AGENT_PREFIX)
 
     @property
@@ -45,7 +48,7 @@ class Subject:
 
 
 def subject_of(request: str) -> Subject | None:
-    """None for an invalid request."""
+    """Parses the subject of a base64-encoded PEM CSR. Returns None if the CSR is invalid."""
     try:
         parsed = x509.load_pem_x509_csr(base64.b64decode(request))
     except ValueError:

@@ -1,10 +1,10 @@
 """The CronJob controller (upstream's pkg/controller/cronjob).
 
-- Each round makes a Job for the latest scheduled time since the last one, if that is not too long ago and the
-  concurrency policy allows it. A Job's name contains its scheduled minute, so the apiserver refuses to create it twice,
-  even if this controller has lost its state.
-- A new schedule or time zone alone starts nothing: the next round is at its next time. Any other change of the CronJob
-  or its Jobs brings a round at once.
+- Each sync creates a Job for the latest scheduled time since the last one, if that is not too long ago and the
+  concurrency policy allows it. A Job's name contains its scheduled minute, so the apiserver rejects a duplicate, even
+  if this controller has lost its state.
+- A new schedule or time zone alone starts nothing: the next sync is at its next time. Any other change of the CronJob
+  or its Jobs brings a sync at once.
 - Running Jobs are listed in `status.active`; finished ones beyond the history limits are deleted.
 """
 
@@ -33,13 +33,15 @@ SCHEDULED = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 
 
 class CronJobController(Controller):
+    """Creates Jobs on each CronJob's schedule and prunes its history."""
+
     name = "cronjob"
 
     def __init__(self, informers: Informers) -> None:
         self._crons = informers.of(COLLECTION, CronJob)
         self._jobs = informers.of(JOBS, Job)
         self._jobs.add_index("controller", by_controller)
-        #: Those of which only the schedule has changed since their last round.
+        #: CronJobs whose schedule is the only change since their last sync.
         self._moved: set[str] = set()
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -63,14 +65,14 @@ class CronJobController(Controller):
         self._jobs.add_handler(on_job)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        found = self._crons.get(key)
-        if found is None:
+        cronjob = self._crons.get(key)
+        if cronjob is None:
             return NOTHING
-        this = _Round(found, controlled(self._jobs, found.metadata), now)
+        reconciliation = _Round(cronjob, controlled(self._jobs, cronjob.metadata), now)
         if key in self._moved:
             self._moved.discard(key)
-            return Plan(requeue_after=this.owed().again)
-        return this.plan()
+            return Plan(requeue_after=reconciliation.owed().again)
+        return reconciliation.plan()
 
 
 def _times(found: CronJob) -> tuple[str, str | None]:
@@ -90,21 +92,21 @@ class _Round:
         self.status = self._status()
 
     def plan(self) -> Plan:
-        found, again = self.found, None
+        cronjob, again = self.found, None
         work: list[list[Action]] = []
-        if found.metadata.deletionTimestamp is None:
+        if cronjob.metadata.deletionTimestamp is None:
             owed = self.owed()
             again = owed.again
             # The Job is there already if the status could not be written after its creation.
-            made = {job.metadata.name for job in self.children if job.metadata.deletionTimestamp is None}
-            made -= {job.name for job in found.status.active}
-            if owed.at is not None and (self._name(owed.at) in made or self._may_start(owed.at)):
-                work = [] if self._name(owed.at) in made else self._start(owed.at)
+            created = {job.metadata.name for job in self.children if job.metadata.deletionTimestamp is None}
+            created -= {job.name for job in cronjob.status.active}
+            if owed.at is not None and (self._name(owed.at) in created or self._may_start(owed.at)):
+                work = [] if self._name(owed.at) in created else self._start(owed.at)
                 self.status = msgspec.structs.replace(self.status, lastScheduleTime=timestamps.format(owed.at))
-        if self.status != found.status:
+        if self.status != cronjob.status:
             body = msgspec.to_builtins(self.status)
             body["active"] = body["active"] or None
-            work.append([merge_status(found.metadata.path(COLLECTION), body, found.metadata.resourceVersion)])
+            work.append([merge_status(cronjob.metadata.path(COLLECTION), body, cronjob.metadata.resourceVersion)])
         # If a quota refuses the new Job, the old ones must go nevertheless.
         return Plan(requeue_after=again, apart=[[*work, self.events], [self.removals]])
 
@@ -112,7 +114,7 @@ class _Round:
         self.events.append(Event(self.owner.event_reference(), type, reason, message))
 
     def owed(self) -> Due:
-        """Also reports what is wrong with the schedule."""
+        """Evaluates the schedule, and records warning Events for its errors."""
         spec = self.found.spec
         try:
             zone = zone_of(self.found)

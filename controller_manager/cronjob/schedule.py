@@ -1,4 +1,4 @@
-"""For which time of its schedule a CronJob needs a Job now, and when to check again."""
+"""Computes which scheduled run of a CronJob is due, and when to requeue it."""
 
 from dataclasses import dataclass
 from datetime import UTC, tzinfo
@@ -47,17 +47,21 @@ MANY = 100
 
 @dataclass(frozen=True, slots=True)
 class Due:
-    """`at`: the latest scheduled time without a Job. `too_many`: so many were missed that users get a warning."""
+    """The result of evaluating a CronJob's schedule.
+
+    `at` is the latest scheduled time without a Job, `again` the seconds until the next. `too_many` means that enough
+    runs were missed for a warning.
+    """
 
     at: float | None = None
     again: float | None = None
     too_many: bool = False
 
 
-def zone_of(found: CronJob) -> tzinfo:
-    """Raises ValueError for a time zone that this machine does not know."""
-    text = found.spec.schedule
-    name = found.spec.timeZone
+def zone_of(cronjob: CronJob) -> tzinfo:
+    """Returns the CronJob's time zone, UTC by default. Raises ValueError if the host does not know it."""
+    text = cronjob.spec.schedule
+    name = cronjob.spec.timeZone
     if name is None and text.startswith(("TZ=", "CRON_TZ=")):
         name = text.partition("=")[2].partition(" ")[0]
     if not name or name == "UTC":
@@ -70,14 +74,14 @@ def zone_of(found: CronJob) -> tzinfo:
         raise ValueError(f"unknown time zone {name}") from None
 
 
-def due(found: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> Due:
-    created = timestamps.parse_or(found.metadata.creationTimestamp, now)
-    since = timestamps.parse_or(found.status.lastScheduleTime, created)
+def due(cronjob: CronJob, schedule: cron.Schedule, zone: tzinfo, now: float) -> Due:
+    created = timestamps.parse_or(cronjob.metadata.creationTimestamp, now)
+    since = timestamps.parse_or(cronjob.status.lastScheduleTime, created)
     if since > now + 86400:  # the clock was wrong by days or years, and upstream would wait for so long
         since = now - 86400
     earliest = since
-    if found.spec.startingDeadlineSeconds is not None:
-        earliest = max(earliest, now - found.spec.startingDeadlineSeconds)
+    if cronjob.spec.startingDeadlineSeconds is not None:
+        earliest = max(earliest, now - cronjob.spec.startingDeadlineSeconds)
     at, missed = latest(schedule, zone, earliest, now)
     last, missed_in_all = latest(schedule, zone, since, now)
     if last is None:

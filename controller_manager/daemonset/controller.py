@@ -28,6 +28,8 @@ FIRST_DELAY, MAX_DELAY = 1.0, 900.0
 
 
 class DaemonSetController(Controller):
+    """Runs one pod of each DaemonSet on every eligible node, and rolls out template changes."""
+
     name = "daemonset"
 
     def __init__(self, informers: Informers) -> None:
@@ -59,37 +61,37 @@ class DaemonSetController(Controller):
         self._nodes.add_handler(on_node)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        found = self._sets.get(key)
-        if found is None or found.spec.selector.is_empty:
+        daemonset = self._sets.get(key)
+        if daemonset is None or daemonset.spec.selector.is_empty:
             return NOTHING
-        owner, selector = OwnerKind("apps/v1", "DaemonSet", found.metadata), found.spec.selector
-        pods, pod_claims = claim(owner, selector, nearby(self._pods, found.metadata), PODS)
-        if found.metadata.deletionTimestamp is not None:
+        owner, selector = OwnerKind("apps/v1", "DaemonSet", daemonset.metadata), daemonset.spec.selector
+        pods, pod_claims = claim(owner, selector, nearby(self._pods, daemonset.metadata), PODS)
+        if daemonset.metadata.deletionTimestamp is not None:
             return Plan([pod_claims])
-        revisions, claims = claim(owner, selector, nearby(self._revisions, found.metadata), history.COLLECTION)
+        revisions, claims = claim(owner, selector, nearby(self._revisions, daemonset.metadata), history.COLLECTION)
         if claims:  # one of them may be the present revision
             return Plan([[*pod_claims, *claims]])
-        collisions = found.status.collisionCount
-        past = history.record(owner, found.spec.template, revisions, self._revisions, collisions, HASH_LABEL)
+        collisions = daemonset.status.collisionCount
+        past = history.record(owner, daemonset.spec.template, revisions, self._revisions, collisions, HASH_LABEL)
         # Labels pods of a revision that equals the current one as the current one's: they stay when the other goes.
         if moved := [pod.metadata for pod in pods if pod.metadata.labels.get(HASH_LABEL) in past.twins]:
             labels = {HASH_LABEL: past.hash}
             changes = [Patch(one.path(PODS), {"metadata": {"uid": one.uid, "labels": labels}}) for one in moved]
             return Plan([[*pod_claims, *changes]])
-        view = DaemonRollout(found, past.hash, now)
-        places, lost = self._places(found, pods)
+        view = DaemonRollout(daemonset, past.hash, now)
+        nodes, lost = self._places(daemonset, pods)
         # Adopted pods count only when the watch shows the adoption; until then, create and delete nothing.
-        wanted = Moves() if pod_claims else moves(view, places)
-        wanted.delete += lost
-        done, again = self._actions(view, owner, wanted)
+        pod_changes = Moves() if pod_claims else moves(view, nodes)
+        pod_changes.delete += lost
+        done, again = self._actions(view, owner, pod_changes)
         if not pod_claims and not done and view.rolling:
-            done, _ = self._actions(view, owner, roll(view, places))
+            done, _ = self._actions(view, owner, roll(view, nodes))
         used = {pod.metadata.labels.get(HASH_LABEL) for pod in pods}
         live = {one.metadata.name for one in past.old if one.metadata.labels.get(HASH_LABEL) in used}
-        gone = history.outdated(past.old, live, found.spec.revisionHistoryLimit)
-        told = conditions.status_change(found, COLLECTION, status(view, places, past.collisions))
-        batches: list[Sequence[Action]] = [[*pod_claims, *past.actions], told, done, gone]
-        return Plan(batches, soonest(again, next_available(pods, found.spec.minReadySeconds, now)))
+        gone = history.outdated(past.old, live, daemonset.spec.revisionHistoryLimit)
+        status_patch = conditions.status_change(daemonset, COLLECTION, status(view, nodes, past.collisions))
+        batches: list[Sequence[Action]] = [[*pod_claims, *past.actions], status_patch, done, gone]
+        return Plan(batches, soonest(again, next_available(pods, daemonset.spec.minReadySeconds, now)))
 
     def _places(self, found: DaemonSet, pods: Sequence[Pod]) -> tuple[list[NodePods], list[Pod]]:
         """All nodes with their pods, and the pods that wait for a node that no longer exists."""
@@ -114,10 +116,10 @@ class DaemonSetController(Controller):
                 again = soonest(wait, again)
                 continue
             place = f"{pod.metadata.namespace}/{pod.metadata.name} on node {node_of(pod)}"
-            told = "Normal", "SucceededDaemonPod", f"Found succeeded daemon pod {place}, will try to delete it"
+            event = "Normal", "SucceededDaemonPod", f"Found succeeded daemon pod {place}, will try to delete it"
             if pod.status.phase == "Failed":
-                told = "Warning", "FailedDaemonPod", f"Found failed daemon pod {place}, will try to kill it"
-            actions += [Event(reference, *told), Delete(pod.metadata.path(PODS), pod.metadata.uid, announce=gone)]
+                event = "Warning", "FailedDaemonPod", f"Found failed daemon pod {place}, will try to kill it"
+            actions += [Event(reference, *event), Delete(pod.metadata.path(PODS), pod.metadata.uid, announce=gone)]
         going = wanted.delete[:BURST]
         actions += [Delete(pod.metadata.path(PODS), pod.metadata.uid, announce=gone) for pod in going]
         template = placement.template_of(view.found) if wanted.create_on else {}

@@ -63,7 +63,10 @@ _NETWORK = ("node.kubernetes.io/network-unavailable", "NoSchedule")
 
 
 def template_of(found: DaemonSet) -> Obj:
-    """With the tolerations of all daemon pods. All pods of a plan share it: hundreds of large copies need gigabytes."""
+    """Returns the DaemonSet's pod template with the default daemon tolerations added.
+
+    All pods of a plan share it, since hundreds of large copies need gigabytes.
+    """
     template = decoded(found.spec.template)
     spec = template.get("spec") or {}
     wanted = [*_TOLERATED, _NETWORK] if spec.get("hostNetwork") else _TOLERATED
@@ -79,7 +82,7 @@ def pod_spec(found: DaemonSet) -> PodSpec:
 
 
 def fit(spec: PodSpec, node: Node) -> tuple[bool, bool]:
-    """(the node needs a pod, an existing pod may stay)."""
+    """Returns whether a daemon pod should be scheduled on the node, and whether an existing pod may keep running."""
     if spec.nodeName and spec.nodeName != node.metadata.name:
         return False, False
     affinity = spec.affinity.nodeAffinity if spec.affinity else None
@@ -104,10 +107,10 @@ def node_of(pod: Pod) -> str:
     return ""
 
 
-def pod_for(found: DaemonSet, owner: OwnerKind, node: str, revision_hash: str, template: Obj) -> Obj:
+def pod_for(daemonset: DaemonSet, owner: OwnerKind, node: str, revision_hash: str, template: Obj) -> Obj:
     metadata = template.get("metadata") or {}
     labels = {**(metadata.get("labels") or {}), HASH_LABEL: revision_hash}
-    if generation := found.metadata.annotations.get(GENERATION_ANNOTATION):
+    if generation := daemonset.metadata.annotations.get(GENERATION_ANNOTATION):
         labels[GENERATION_LABEL] = generation
     spec = template["spec"]
     affinity = dict(spec.get("affinity") or {})

@@ -29,6 +29,8 @@ class NodePods:
 
 @dataclass(frozen=True, slots=True)
 class DaemonRollout:
+    """A DaemonSet with its current revision hash and the time of this reconciliation."""
+
     found: DaemonSet
     hash: str
     now: float
@@ -40,7 +42,7 @@ class DaemonRollout:
         return pod.metadata.labels.get(HASH_LABEL) == self.hash
 
     def order(self, pod: Pod) -> tuple[bool, float, str]:
-        """The first of several pods on a node counts: a bound one before others, an old one before young ones."""
+        """Returns the sort key that picks the pod to keep on a node: bound pods first, then the oldest."""
         return not pod.spec.nodeName, timestamps.parse_or(pod.metadata.creationTimestamp, self.now), pod.metadata.name
 
     @property
@@ -55,20 +57,20 @@ class DaemonRollout:
         return self.found.spec.updateStrategy.type == "RollingUpdate"
 
 
-def moves(view: DaemonRollout, places: Sequence[NodePods]) -> Moves:
-    """The steps towards one pod on every node that needs one."""
+def moves(view: DaemonRollout, nodes: Sequence[NodePods]) -> Moves:
+    """Returns the creations and deletions that lead to one pod on every eligible node."""
     surges = view.surge(1) > 0
     result = Moves()
-    for place in places:
-        alive = [pod for pod in place.pods if pod.metadata.deletionTimestamp is None]
-        if place.wanted and not place.pods:
-            result.create_on.append(place.node)
-        elif place.may_stay:
+    for node in nodes:
+        alive = [pod for pod in node.pods if pod.metadata.deletionTimestamp is None]
+        if node.wanted and not node.pods:
+            result.create_on.append(node.node)
+        elif node.may_stay:
             result.ended += [pod for pod in alive if pod.is_terminal]
             running = sorted((pod for pod in alive if not pod.is_terminal), key=view.order)
             result.delete += _too_many(view, running, surges)
-            if surges and place.wanted and not alive:
-                result.create_on.append(place.node)  # beside the one that ends
+            if surges and node.wanted and not alive:
+                result.create_on.append(node.node)  # beside the one that ends
         else:
             result.delete += alive
     return result
@@ -84,17 +86,19 @@ def _too_many(view: DaemonRollout, running: Sequence[Pod], surges: bool) -> list
     return [*new[1:], *(old if finished else old[1:])]
 
 
-def roll(view: DaemonRollout, places: Sequence[NodePods]) -> Moves:
-    """Which old pods to delete, or where to start new ones beside them, within the limits of the update strategy."""
-    desired = sum(place.wanted for place in places)
-    relevant = [place for place in places if place.pods or place.wanted]
+def roll(view: DaemonRollout, nodes: Sequence[NodePods]) -> Moves:
+    """Returns the next rolling-update step: old pods to delete or surge pods to create, within the
+    strategy's limits.
+    """
+    desired = sum(node.wanted for node in nodes)
+    relevant = [node for node in nodes if node.pods or node.wanted]
     if surge := view.surge(desired):
         return _roll_with_surge(view, relevant, surge, desired)
     unavailable = 0
     broken: list[Pod] = []
     serving: list[Pod] = []
-    for place in relevant:
-        pods = [pod for pod in place.pods if not pod.is_terminal]
+    for node in relevant:
+        pods = [pod for pod in node.pods if not pod.is_terminal]
         if len(pods) != 1:
             unavailable += 1  # the steps above replace it
             continue
@@ -111,13 +115,13 @@ def roll(view: DaemonRollout, places: Sequence[NodePods]) -> Moves:
     return Moves(delete=[*broken, *serving[:room]])
 
 
-def _roll_with_surge(view: DaemonRollout, places: Sequence[NodePods], surge: int, desired: int) -> Moves:
+def _roll_with_surge(view: DaemonRollout, nodes: Sequence[NodePods], surge: int, desired: int) -> Moves:
     result = Moves()
     serving: list[str] = []
     leaving: list[Pod] = []
     surging = available = 0
-    for place in places:
-        alive = [pod for pod in place.pods if pod.metadata.deletionTimestamp is None]
+    for node in nodes:
+        alive = [pod for pod in node.pods if pod.metadata.deletionTimestamp is None]
         old = [pod for pod in alive if not view.is_new(pod)]
         new = [pod for pod in alive if view.is_new(pod)]
         if len(old) > 1 or len(new) > 1:
@@ -132,8 +136,8 @@ def _roll_with_surge(view: DaemonRollout, places: Sequence[NodePods], surge: int
                 result.delete.append(old[0])
             else:
                 surging += 1
-        elif place.wanted:
-            (serving if is_serving else result.create_on).append(place.node)
+        elif node.wanted:
+            (serving if is_serving else result.create_on).append(node.node)
         else:  # the node no longer fits, but the pod may stay
             (leaving if is_serving else result.delete).append(old[0])
     result.create_on += serving[: max(surge - surging, 0)]

@@ -5,9 +5,9 @@ pkg/controller/deployment).
   (one more than all others).
 - While the Deployment is paused, or its `replicas` differ from the number noted in a ReplicaSet with pods, nothing is
   rolled out: the only ReplicaSet with pods gets the new size (without any, the newest), or several share the change.
-- Otherwise a missing ReplicaSet is made, and pods move to it within the bounds of the strategy.
+- Otherwise a missing ReplicaSet is created, and pods move to it within the bounds of the strategy.
 - Old, empty ReplicaSets beyond revisionHistoryLimit go when a roll-out is complete or the Deployment is paused.
-- Progress is judged during roll-outs only. A Deployment that is paused, resized or deleted keeps its condition
+- Progress is evaluated during roll-outs only. A Deployment that is paused, resized or deleted keeps its condition
   Progressing, apart from the notes "paused" and "resumed".
 """
 
@@ -30,6 +30,8 @@ COLLECTION, REPLICA_SETS = "/apis/apps/v1/deployments", "/apis/apps/v1/replicase
 
 
 class DeploymentController(Controller):
+    """Rolls out and scales Deployments through their ReplicaSets."""
+
     name = "deployment"
 
     def __init__(self, informers: Informers) -> None:
@@ -38,7 +40,7 @@ class DeploymentController(Controller):
         self._pods = informers.of("/api/v1/pods", Pod)
         self._sets.add_index("controller", by_controller)
         self._pods.add_index("controller", by_controller)
-        #: Why the last plan of a Deployment was refused.
+        #: The API error of each Deployment's last plan.
         self._refusals: dict[str, StatusError] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
@@ -58,10 +60,10 @@ class DeploymentController(Controller):
         self._refusals[key] = error
 
     def reconcile(self, key: str, now: float) -> Plan:
-        deployment, refusal = self._deployments.get(key), self._refusals.pop(key, None)
+        deployment, last_error = self._deployments.get(key), self._refusals.pop(key, None)
         if deployment is None:
             return NOTHING
-        return _Round(deployment, self._sets, self._pods, now).plan(refusal)
+        return _Round(deployment, self._sets, self._pods, now).plan(last_error)
 
 
 class _Round:
@@ -139,12 +141,12 @@ class _Round:
         return self._scale(rollout.proportional(self.deployment, self.sets))
 
     def _create(self, refusal: StatusError | None) -> list[Sequence[Action]]:
-        """`refusal`: why it could not be made in the last round."""
+        """Plans the new ReplicaSet. `refusal` is the API error of the previous attempt."""
         deployment, revision = self.deployment, revisions.next_revision(self.old)
         size = rollout.grown(deployment, 0, self.old)
         body = revisions.new_replica_set(deployment, revision, size, self.most)
         name, failed = body["metadata"]["name"], "ReplicaSetCreateError"
-        # The refusal alone is no collision: if an answer was lost, the name is that of our own ReplicaSet.
+        # The error alone is no hash collision: if a response was lost, the name belongs to our own ReplicaSet.
         if refusal is not None and self._all_sets.get(f"{deployment.metadata.namespace}/{name}") is not None:
             return [[merge_status(self.path, {"collisionCount": (deployment.status.collisionCount or 0) + 1})]]
         text = f'Failed to create new replica set "{name}": '

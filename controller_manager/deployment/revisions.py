@@ -47,7 +47,7 @@ def next_revision(old: Iterable[ReplicaSet]) -> int:
 
 
 def annotations_for(deployment: Deployment, existing: dict[str, str], revision: int, maximum: int) -> dict[str, str]:
-    """Those of the current ReplicaSet; after a roll-back, its older revision numbers go to its history."""
+    """Returns the current ReplicaSet's annotations. After a rollback, its old revision moves to revision-history."""
     result = dict(existing)
     result.update({k: v for k, v in deployment.metadata.annotations.items() if k not in OWN_ANNOTATIONS})
     before = revision_of(existing)

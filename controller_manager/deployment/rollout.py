@@ -12,7 +12,7 @@ from controller_manager.views import Deployment, ReplicaSet, RollingUpdate, numb
 
 
 def bounds(deployment: Deployment) -> tuple[int, int]:
-    """How many pods must be available during a roll-out, and how many there may be."""
+    """Returns the minimum available and the maximum total pods of a rollout, from maxUnavailable and maxSurge."""
     strategy, replicas = deployment.spec.strategy, deployment.spec.replicas
     if strategy.type != "RollingUpdate":
         return replicas, replicas
@@ -25,13 +25,13 @@ def bounds(deployment: Deployment) -> tuple[int, int]:
 
 
 def grown(deployment: Deployment, size: int, old: Sequence[ReplicaSet]) -> int:
-    """The next size of the current ReplicaSet, which has `size` replicas, within the limit for all pods together."""
+    """Returns the next replica count of the new ReplicaSet, which now has `size`, within maxSurge."""
     _, most = bounds(deployment)
     return min(deployment.spec.replicas, max(size, most - sum(rs.spec.replicas for rs in old)))
 
 
 def shrunk(deployment: Deployment, current: ReplicaSet, old: Sequence[ReplicaSet]) -> tuple[dict[str, int], ...]:
-    """Changed sizes of old ReplicaSets: first without unavailable pods, then without what the current one replaces."""
+    """Returns new replica counts for old ReplicaSets in two stages: unavailable pods go first, then replaced pods."""
     least, _ = bounds(deployment)
     sizes = {rs.metadata.name: rs.spec.replicas for rs in old}
     unavailable = {rs.metadata.name: rs.spec.replicas - rs.status.availableReplicas for rs in old}
@@ -54,7 +54,7 @@ def _less(sizes: dict[str, int], most: dict[str, int], room: int) -> dict[str, i
 
 
 def is_scaling(deployment: Deployment, sets: Sequence[ReplicaSet]) -> bool:
-    """Whether `replicas` has changed: the annotation of a ReplicaSet with pods has another number."""
+    """Returns whether spec.replicas differs from the desired-replicas annotation of an active ReplicaSet."""
     noted = {rs.metadata.annotations.get(DESIRED) for rs in sets if rs.spec.replicas > 0}
     return bool(noted - {None, str(deployment.spec.replicas)})
 

@@ -21,7 +21,7 @@ TIMED_OUT = "ProgressDeadlineExceeded"
 
 
 def counts(deployment: Deployment, current: ReplicaSet | None, sets: Sequence[ReplicaSet]) -> DeploymentStatus:
-    """The status without conditions."""
+    """Returns the Deployment's status with replica counts only, without conditions."""
     total = sum(rs.status.replicas for rs in sets)
     available = sum(rs.status.availableReplicas for rs in sets)
     wanted = sum(rs.spec.replicas for rs in sets)
@@ -59,7 +59,7 @@ def deadline_left(deployment: Deployment, now: float) -> float | None:
 def with_conditions(
     deployment: Deployment, current: ReplicaSet | None, sets: Sequence[ReplicaSet], now: float, in_progress: bool
 ) -> DeploymentStatus:
-    """`in_progress`: the Deployment rolls out, so progress and failures are judged, too."""
+    """Returns the Deployment's full status. With `in_progress`, also updates Progressing and ReplicaFailure."""
     new = counts(deployment, current, sets)
     least, _ = bounds(deployment)
     available = ENOUGH if new.availableReplicas >= least else SCARCE
@@ -117,14 +117,14 @@ def _updated(known: Sequence[Condition], new: Condition, now: float, touch: bool
 
 
 def progress_note(deployment: Deployment, reason: str, message: str, now: float) -> list[Condition]:
-    """The conditions after a step of the controller, which sets Progressing with this reason."""
+    """Returns the Deployment's conditions with Progressing set to this reason and message."""
     known = {"DeploymentPaused": "Unknown", "DeploymentResumed": "Unknown", "ReplicaSetCreateError": "False"}
     status = known.get(reason, "True")
     return _updated(deployment.status.conditions, Condition("Progressing", status, reason, message), now)
 
 
 def to_json(status: DeploymentStatus) -> dict[str, Any]:
-    """The body of a merge patch. Zero counts become null, which removes the field: upstream's objects do not have it.
+    """Converts the status to a merge patch. Zero counts become null, since upstream's objects omit them.
 
     `terminatingReplicas` keeps its zero, since a missing field means that it was not counted.
     """

@@ -1,10 +1,10 @@
-"""The disruption controller: writes the status of PodDisruptionBudgets, and removes the marks of evictions that did not
-happen (upstream's pkg/controller/disruption).
+"""The disruption controller: writes the status of PodDisruptionBudgets, and removes the DisruptionTarget conditions of
+evictions that did not happen (upstream's pkg/controller/disruption).
 
-- `maxUnavailable` and percentages need the wanted number of pods: the sum of the sizes of their controllers. Those of
+- `maxUnavailable` and percentages need the desired number of pods: the sum of the sizes of their controllers. Those of
   built-in kinds come from the caches; for others, the scale subresource is read at each change of the budget or its
   pods.
-- While a size is unknown, nothing may be evicted, and it is asked for again from time to time.
+- While a size is unknown, nothing may be evicted, and it is fetched again from time to time.
 - An accepted eviction counts until its pod is being deleted, for two minutes at most.
 """
 
@@ -33,6 +33,8 @@ RETRY_SECONDS = 30.0
 
 
 class DisruptionController(Controller):
+    """Maintains the status of PodDisruptionBudgets and clears stale DisruptionTarget conditions."""
+
     name = "disruption"
 
     def __init__(self, informers: Informers, client: RestClient) -> None:
@@ -200,8 +202,8 @@ def _failed(budget: Budget, reference: dict[str, Any], message: str, now: float)
     if budget.status.disruptionsAllowed == 0 and marked == budget.status.conditions:
         return Plan(requeue_after=RETRY_SECONDS)
     body = {"disruptionsAllowed": 0, "conditions": _as_json(marked)}
-    told = merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)
-    return Plan([[told], [event]], RETRY_SECONDS)
+    patch = merge_status(budget.metadata.path(COLLECTION), body, budget.metadata.resourceVersion)
+    return Plan([[patch], [event]], RETRY_SECONDS)
 
 
 def _marked(budget: Budget, status: str, reason: str, message: str, generation: int, now: float) -> list[Condition]:

@@ -1,4 +1,4 @@
-"""Computes a budget's numbers from its pods and the sizes of their controllers."""
+"""Computes a PodDisruptionBudget's status from its pods and the scale of their controllers."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -56,12 +56,12 @@ class BudgetHealth:
 
     @property
     def allowed(self) -> int:
-        """Zero if there are no pods: new ones are protected until they have been counted."""
+        """The number of allowed disruptions. Zero without expected pods, so new pods are protected until counted."""
         return max(self.healthy - self.desired, 0) if self.expected > 0 else 0
 
 
 def assess(budget: Budget, pods: Sequence[Pod], scale: Scale, now: float) -> BudgetHealth:
-    """Raises ValueError if the size of a pod's controller is needed and unknown."""
+    """Counts a PDB's healthy, desired and disrupted pods. Raises ValueError if a needed controller scale is unknown."""
     expected, desired, unmanaged = _wanted(budget, pods, scale)
     disrupted: dict[str, str | None] = {}
     overdue: list[Pod] = []

@@ -54,6 +54,8 @@ def _place(node: Node) -> tuple[str | None, bool]:
 
 
 class EndpointSliceController(Controller):
+    """Maintains the EndpointSlices of Services that have a selector."""
+
     name = "endpointslice"
 
     def __init__(self, informers: Informers) -> None:
@@ -92,9 +94,9 @@ class EndpointSliceController(Controller):
         if service.metadata.deletionTimestamp and FOREGROUND in service.metadata.finalizers:  # its slices go first
             return NOTHING
         existing = self._existing(service)
-        wanted, lost = self._wanted(service, existing)
-        layout = slices.lay_out(wanted, existing)
-        labels, notes = slices.labels_for(service), {TRIGGER_TIME: timestamps.format(now)}
+        desired, lost = self._wanted(service, existing)
+        layout = slices.lay_out(desired, existing)
+        labels, slice_annotations = slices.labels_for(service), {TRIGGER_TIME: timestamps.format(now)}
         owner = OwnerKind("v1", "Service", service.metadata)
         path = f"/apis/discovery.k8s.io/v1/namespaces/{service.metadata.namespace}/endpointslices"
         about, reason = owner.event_reference(), "FailedToUpdateEndpointSlices"
@@ -102,33 +104,33 @@ class EndpointSliceController(Controller):
         why = lost[0] if len(lost) == 1 else f"[{', '.join(lost)}]"
         events = [Event(about, "Warning", reason, f"{start}: {why}")] if lost else []
         events += self._balance(service, about, layout, existing)
-        told = f"{start}: failed to create EndpointSlice for Service {key}: {{error}}"
-        refused = Announce(about, failed=(reason, told))
+        message = f"{start}: failed to create EndpointSlice for Service {key}: {{error}}"
+        announce = Announce(about, failed=(reason, message))
         now_is = labels, service.metadata.uid
         stale = [found for found in existing if (found.metadata.labels, slices.owner_of(found)) != now_is]
-        batch = slices.writes(layout, stale, partial(slices.body, owner, labels, notes), path, refused)
+        batch = slices.writes(layout, stale, partial(slices.body, owner, labels, slice_annotations), path, announce)
         return Plan([batch, events])
 
     def _balance(self, service: Service, about: Obj, layout: Layout, existing: Sequence[EndpointSlice]) -> list[Event]:
         """Has `topology.py` add the hints, if the Service wants that. Returns what to report."""
         key, families = service.metadata.key, membership.families(service)
-        told: list[tuple[str, str]] = []
+        events: list[tuple[str, str]] = []
         if not topology.is_automatic(service):
             if key in self._balanced:
-                told.append(("Disabled", f"Topology Aware Hints has been disabled, addressType: {families[0]}"))
+                events.append(("Disabled", f"Topology Aware Hints has been disabled, addressType: {families[0]}"))
             self._balanced.discard(key)
             families = []
         by_zone = topology.shares(self._nodes.values()) if families else {}
         for family in families:
             why = topology.add_hints(layout, existing, family, by_zone)
             if why:
-                told.append(("Disabled", f"{why}, addressType: {family}"))
+                events.append(("Disabled", f"{why}, addressType: {family}"))
                 self._balanced.discard(key)
             elif key not in self._balanced:
-                told.append(("Enabled", f"Topology Aware Hints has been enabled, addressType: {family}"))
+                events.append(("Enabled", f"Topology Aware Hints has been enabled, addressType: {family}"))
                 self._balanced.add(key)
         kinds = {"Enabled": "Normal", "Disabled": "Warning"}
-        return [Event(about, kinds[how], f"TopologyAwareHints{how}", message) for how, message in told]
+        return [Event(about, kinds[how], f"TopologyAwareHints{how}", message) for how, message in events]
 
     def _existing(self, service: Service) -> list[EndpointSlice]:
         present = self._slices.indexed(self.name, service.metadata.key)

@@ -28,6 +28,8 @@ _service_on_nodes = partial(slices.service_of, manager=node_servers.MANAGER)
 
 
 class EndpointsController(Controller):
+    """Maintains the legacy Endpoints object of each Service."""
+
     name = "endpoints"
 
     def __init__(self, informers: Informers) -> None:

@@ -12,6 +12,8 @@ Ports = tuple[EndpointPort, ...]
 
 @dataclass(frozen=True, slots=True)
 class Member:
+    """A pod behind a Service, with its address in one IP family and its resolved ports."""
+
     pod: Pod
     address: str
     family: str
@@ -25,7 +27,7 @@ def families(service: Service) -> list[str]:
 
 
 def members(service: Service, pods: Iterable[Pod]) -> Iterator[Member]:
-    """One member for each pod and address family. Finished pods and those without an address are left out."""
+    """Yields a Service's backends, one per pod and IP family. Skips terminal pods and pods without an IP."""
     for pod in pods:
         if pod.is_terminal:
             continue
@@ -39,7 +41,7 @@ def members(service: Service, pods: Iterable[Pod]) -> Iterator[Member]:
 
 
 def target(port: ServicePort, pod: Pod) -> int | None:
-    """The port number in this pod; a name is looked up in its containers, including sidecars."""
+    """Resolves a targetPort for a pod, or returns None. Names are looked up in containers and sidecars."""
     wanted = port.targetPort
     if wanted is None or wanted in (0, ""):
         return port.port
@@ -75,5 +77,5 @@ def endpoint(service: Service, member: Member, node: Node | None) -> Endpoint:
 
 
 def hostname(service: Service, pod: Pod) -> str:
-    """Only pods that name this Service as their subdomain have a DNS name of their own."""
+    """Returns the pod's hostname if its subdomain is this Service, which gives it a DNS name; otherwise ""."""
     return pod.spec.hostname if pod.spec.hostname and pod.spec.subdomain == service.metadata.name else ""

@@ -45,26 +45,26 @@ class EndpointSliceMirroringController(Controller):
         path = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices"
         if found is None or service is None or not is_mirrored(found, service):
             return Plan([[Delete(f"{path}/{one.metadata.name}", one.metadata.uid) for one in existing]])
-        wanted, invalid, left_out = wanted_of(found)
+        desired, invalid, left_out = wanted_of(found)
         meta = found.metadata
         labels = {**meta.labels, slices.SERVICE_NAME: meta.name, slices.MANAGED_BY: MANAGER}
         notes = {k: v for k, v in meta.annotations.items() if k not in (TRIGGER_TIME, LAST_APPLIED)}
         shown = [(one.metadata.labels, one.metadata.annotations, slices.owner_of(one)) for one in existing]
-        stale = [one for one, told in zip(existing, shown, strict=True) if told != (labels, notes, meta.uid)]
-        made = partial(slices.body, OwnerKind("v1", "Endpoints", meta), labels, notes)
-        batch = slices.writes(slices.lay_out(wanted, existing, MAX_ADDRESSES), stale, made, path)
+        stale = [one for one, actual in zip(existing, shown, strict=True) if actual != (labels, notes, meta.uid)]
+        build = partial(slices.body, OwnerKind("v1", "Endpoints", meta), labels, notes)
+        batch = slices.writes(slices.lay_out(desired, existing, MAX_ADDRESSES), stale, build, path)
         return Plan([batch, _events(found, invalid, left_out)]) if batch else NOTHING
 
 
 def is_mirrored(found: Endpoints, service: Service) -> bool:
-    """False if another controller makes the slices, and for records of old leader elections."""
+    """Returns whether to mirror an Endpoints object: not if another controller owns its slices, nor a leader lock."""
     meta = found.metadata
     is_wanted = meta.deletionTimestamp is None and not service.spec.selector
     return is_wanted and meta.labels.get(SKIP) != "true" and LEADER not in meta.annotations
 
 
 def wanted_of(found: Endpoints) -> tuple[dict[slices.Group, list[Endpoint]], int, int]:
-    """Endpoints by family and ports, the number of invalid addresses, and the number beyond the limit."""
+    """Returns the endpoints to mirror by (family, ports), and the counts of invalid and of over-limit addresses."""
     wanted: dict[slices.Group, list[Endpoint]] = {}
     invalid = left_out = 0
     offers = [
@@ -92,8 +92,8 @@ def wanted_of(found: Endpoints) -> tuple[dict[slices.Group, list[Endpoint]], int
 def _events(found: Endpoints, invalid: int, left_out: int) -> list[Action]:
     reference = OwnerKind("v1", "Endpoints", found.metadata).event_reference()
     many = f"A max of {MAX_ADDRESSES} addresses can be mirrored to EndpointSlices per Endpoints subset."
-    told = (
+    warnings = (
         (invalid, "InvalidIPAddress", f"Skipped {invalid} invalid IP addresses when mirroring to EndpointSlices"),
         (left_out, "TooManyAddressesToMirror", f"{many} {left_out} addresses were skipped"),
     )
-    return [Event(reference, "Warning", reason, message) for count, reason, message in told if count]
+    return [Event(reference, "Warning", reason, message) for count, reason, message in warnings if count]

@@ -1,13 +1,11 @@
-"""Servers that run on every node, behind one Service: an EndpointSlice for each node that is Ready. Upstream has no
-such controller.
+"""Maintains per-node EndpointSlices for Services backed by host processes. Upstream has no such controller.
 
-This is so for the DNS servers (kube-system/kube-dns), the proxies for Ingresses and Gateways (the Services of
-skiff-ingress), and the metrics of nodes' proxies. Schedulers and controller managers run beside apiservers, on hosts
-that may be no nodes: their addresses are those of default/kubernetes.
+These are the DNS servers (kube-system/kube-dns), the Ingress and Gateway proxies (the Services of skiff-ingress), and
+kube-proxy's metrics. An endpoint is ready while its node is. Schedulers and controller managers run on the apiservers'
+hosts, which need not be nodes, so their addresses come from default/kubernetes.
 
-The nodes do not write these slices themselves, since the right to write EndpointSlices allows redirecting the traffic
-of any Service. If the Service has a selector, it has pods of its own (for example CoreDNS), and the endpointslice
-controller handles it.
+Nodes do not write these slices, since permission to write EndpointSlices allows redirecting any Service's traffic. A
+Service with a selector has its own pods (for example CoreDNS) and is left to the endpointslice controller.
 """
 
 from collections.abc import Callable, Sequence
@@ -32,7 +30,10 @@ SECOND = ".second-family"
 
 
 class NodeServersController(Controller):
-    """Its keys are `NODE/SERVICE`, or `ADDRESS/SERVICE` beside apiservers, with dashes for colons."""
+    """Maintains EndpointSlices for components that run as host processes.
+
+    Queue keys are `NODE/SERVICE`, or `ADDRESS/SERVICE` for control-plane components, with dashes for colons.
+    """
 
     def __init__(
         self, informers: Informers, namespace: str = "kube-system", services: Sequence[str] = IN_KUBE_SYSTEM
@@ -102,13 +103,13 @@ class NodeServersController(Controller):
 
 
 def _addresses(found: EndpointSlice | None) -> dict[str, str]:
-    """Those of a slice, by what names of objects can have of them."""
+    """Returns a slice's addresses, keyed by a form that is valid in object names."""
     endpoints = found.endpoints if found is not None else None
     return {one.addresses[0].replace(":", "-"): one.addresses[0] for one in endpoints or ()}
 
 
 def slice_for(node: str, address: str, is_ready: bool, service: Service) -> Obj:
-    """Without its name. Beside apiservers, `node` is empty."""
+    """Builds the unnamed EndpointSlice for one host. `node` is empty for control-plane components."""
     # A pod uses the server on its own node, and others only while that node is not Ready.
     on_node = {"nodeName": node, "hints": {"forNodes": [{"name": node}]}} if node else {}
     labels = {SERVICE_NAME: service.metadata.name, MANAGED_BY: MANAGER}

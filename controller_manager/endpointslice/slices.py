@@ -23,7 +23,10 @@ Group = tuple[str, Ports]
 
 @dataclass(slots=True)
 class Layout:
-    """`changed`: existing slices with their final ports and new endpoints; `created`: the endpoints of new slices."""
+    """The EndpointSlices to create, update and delete.
+
+    `changed`: existing slices with their final ports and new endpoints; `created`: the endpoints of new slices.
+    """
 
     created: list[tuple[Group, list[Endpoint]]] = field(default_factory=list)
     changed: list[tuple[EndpointSlice, list[Endpoint]]] = field(default_factory=list)
@@ -37,7 +40,11 @@ def group_of(found: EndpointSlice) -> Group:
 def lay_out(
     wanted: Mapping[Group, Sequence[Endpoint]], existing: Iterable[EndpointSlice], limit: int = MAX_ENDPOINTS
 ) -> Layout:
-    """Endpoints stay in their slice. New ones go to slices that change anyway, to others with room, to new slices."""
+    """Assigns the desired endpoints to EndpointSlices.
+
+    Existing endpoints stay in their slice. New endpoints go to slices that change anyway, then to slices with room,
+    then to new slices.
+    """
     layout = Layout()
     by_group: dict[Group, list[EndpointSlice]] = {}
     for found in existing:
@@ -83,14 +90,16 @@ def _lay_out_group(
 
 
 def service_of(found: EndpointSlice, manager: str = "") -> list[str]:
-    """The Service (`namespace/name`) of a slice that `manager` keeps, or of any slice to which nodes lead requests."""
+    """Returns the slice's Service key as an index, if `manager` manages it; without `manager`, for any
+    non-FQDN slice.
+    """
     meta, name = found.metadata, found.metadata.labels.get(SERVICE_NAME)
     counts = meta.labels.get(MANAGED_BY) == manager if manager else found.addressType != "FQDN"
     return [f"{meta.namespace}/{name}"] if name and counts else []
 
 
 def owner_of(found: EndpointSlice) -> str:
-    """A uid. The slice goes with its owner, so it must not keep an earlier one of the same name."""
+    """Returns the UID of the slice's controller, or "". A stale owner of the same name would get the slice deleted."""
     return next((one.uid for one in found.metadata.ownerReferences if one.controller), "")
 
 
@@ -99,7 +108,9 @@ def identity(endpoint: Endpoint) -> tuple[str, str]:
 
 
 def labels_for(service: Service) -> dict[str, str]:
-    """The Service's labels, so that the same selectors find its slices, and our own."""
+    """Returns the labels for a Service's slices: the controller's, and the Service's so that its
+    selectors find them.
+    """
     labels = {k: v for k, v in service.metadata.labels.items() if k not in (SERVICE_NAME, MANAGED_BY, HEADLESS)}
     if service.spec.clusterIP in ("None", ""):
         labels[HEADLESS] = ""
@@ -109,7 +120,7 @@ def labels_for(service: Service) -> dict[str, str]:
 def body(
     owner: OwnerKind, labels: Obj, notes: Obj, found: EndpointSlice | None, group: Group, endpoints: Sequence[Endpoint]
 ) -> Obj:
-    """The slice's JSON; `found` is the slice that it replaces."""
+    """Builds an EndpointSlice object. `found` is the existing slice that it replaces, if any."""
     family, ports = group
     meta: Obj = {"namespace": owner.meta.namespace, "generateName": f"{owner.meta.name}-", "labels": labels}
     meta |= {"annotations": notes, "ownerReferences": [owner.reference()]}
@@ -127,12 +138,19 @@ def body(
 
 
 def writes(
-    layout: Layout, stale: Iterable[EndpointSlice], made: Callable[..., Obj], path: str, refused: Announce | None = None
+    layout: Layout,
+    stale: Iterable[EndpointSlice],
+    made: Callable[..., Obj],
+    path: str,
+    announce: Announce | None = None,
 ) -> list[Action]:
-    """Leads to the layout. `made` is `body` with its first arguments; `stale` slices have old labels or annotations."""
+    """Returns the API writes that apply `layout`.
+
+    `made` is `body` with its first arguments bound. `stale` slices have outdated labels or annotations.
+    """
     touched = {one.metadata.uid for one in (*layout.deleted, *(one for one, _ in layout.changed))}
     others = [(one, one.endpoints or []) for one in stale if one.metadata.uid not in touched]
-    batch: list[Action] = [Create(path, made(None, *new), announce=refused) for new in layout.created]
+    batch: list[Action] = [Create(path, made(None, *new), announce=announce) for new in layout.created]
     for one, endpoints in (*layout.changed, *others):
         batch.append(Replace(f"{path}/{one.metadata.name}", made(one, group_of(one), endpoints)))
     return [*batch, *(Delete(f"{path}/{one.metadata.name}", one.metadata.uid) for one in layout.deleted)]

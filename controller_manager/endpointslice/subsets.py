@@ -9,7 +9,7 @@ Offer = tuple[EndpointAddress, bool, Sequence[EndpointPort]]
 
 
 def packed(offers: Iterable[Offer]) -> list[EndpointSubset]:
-    """One subset for all ports that the same addresses offer. Equal offers give equal subsets, in any order.
+    """Groups addresses into Endpoints subsets, one for all ports with the same addresses, regardless of input order.
 
     An address whose port is listed as ready and as not ready is not ready.
     """

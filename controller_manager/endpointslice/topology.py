@@ -1,5 +1,6 @@
-"""Which zones use which endpoints, for Services with the annotation `topology-mode: Auto` (upstream's
-endpointslice/topologycache): each zone gets a part of the ready endpoints that fits its share of the nodes' CPUs.
+"""Topology-aware routing hints for Services annotated `topology-mode: Auto`.
+
+Each zone gets ready endpoints in proportion to its share of node CPUs. Upstream: endpointslice/topologycache.
 
 Hints that still fit stay as they are, so that few slices change.
 """

@@ -49,6 +49,8 @@ NEEDED = frozenset({"delete", "list", "watch"})
 
 
 class GarbageCollector(Syncer):
+    """Deletes objects whose owners are gone, and carries out foreground and orphan deletion."""
+
     name = "garbage-collector"
 
     def __init__(self, client: RestClient, clock: Clock, recorder: EventRecorder, shared: Informers) -> None:
@@ -137,9 +139,9 @@ class GarbageCollector(Syncer):
     def _report(self, vertex: Vertex, owner: OwnerReference) -> None:
         resource = next(r for r in self._graph.served.values() if r.collection == vertex.collection)
         namespace = vertex.meta.namespace
-        told = f"{owner.apiVersion}/{owner.kind}, namespace: {namespace}, name: {owner.name}, uid: {owner.uid}"
+        description = f"{owner.apiVersion}/{owner.kind}, namespace: {namespace}, name: {owner.name}, uid: {owner.uid}"
         about = reference_to(resource.api_version, resource.kind, vertex.meta)
-        message = f'ownerRef [{told}] does not exist in namespace "{namespace}"'
+        message = f'ownerRef [{description}] does not exist in namespace "{namespace}"'
         self._recorder.event(about, "Warning", "OwnerRefInvalidNamespace", message)
 
     async def sync(self, key: str, now: float) -> float | None:

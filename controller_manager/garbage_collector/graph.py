@@ -17,7 +17,7 @@ _VERSION = re.compile(r"^(/apis/[^/]+)/[^/]+")
 
 
 class Vertex(Struct, gc=False):
-    """`collection` is the REST path of all objects of its kind; empty for a virtual one."""
+    """An object in the ownership graph. `collection` is its kind's REST path; empty for a virtual (unseen) owner."""
 
     uid: str
     collection: str
@@ -55,7 +55,7 @@ class Vertex(Struct, gc=False):
 
 
 class Graph:
-    """`observe` and `forget` return the uids to process because of the change."""
+    """The graph of ownerReferences. `observe` and `forget` return the UIDs to enqueue after the change."""
 
     def __init__(self) -> None:
         self.vertices: dict[str, Vertex] = {}
@@ -103,7 +103,7 @@ class Graph:
             self.misplaced.append((vertex, owner))
 
     def names(self, vertex: Vertex, owner: OwnerReference, above: Vertex) -> bool:
-        """Whether the reference says of `above` what was seen of it, in whichever version."""
+        """Returns whether an ownerReference matches the observed owner `above` in group, kind, name and namespace."""
         resource = self.served.get((owner.apiVersion, owner.kind))
         if resource is None or not same_place(resource.collection, above.collection) or owner.name != above.meta.name:
             return False
@@ -121,7 +121,9 @@ class Graph:
         return wanted
 
     def forget(self, uid: str, is_deleted: bool = True) -> set[str]:
-        """`is_deleted`: nobody has to be asked whether it still exists."""
+        """Removes an object and returns the UIDs to enqueue. `is_deleted` means that no API lookup has to
+        confirm that.
+        """
         if (vertex := self.vertices.pop(uid, None)) is None:
             return set()
         wanted = set(vertex.dependents)
@@ -137,7 +139,7 @@ class Graph:
         return wanted
 
     def forget_kind(self, collection: str) -> set[str]:
-        """Forgets all objects of a kind that is no longer watched: nobody will tell that they were deleted."""
+        """Removes all objects of a kind that is no longer watched, since no delete events will arrive for them."""
         gone = [vertex.uid for vertex in self.vertices.values() if vertex.collection == collection]
         return set().union(*(self.forget(uid, is_deleted=False) for uid in gone))
 
@@ -154,7 +156,7 @@ class Graph:
         return [one for one in map(self.vertices.__getitem__, vertex.dependents) if vertex.uid in _blocked(one)]
 
     def closes_a_circle(self, vertex: Vertex) -> bool:
-        """Whether its dependents, or theirs, wait for it in turn."""
+        """Returns whether the object is part of a cycle of blockOwnerDeletion references in foreground deletion."""
         seen, left = set[str](), [vertex]
         while left and vertex.uid not in seen:
             below = [one for one in self.blocking(left.pop()) if one.uid not in seen]

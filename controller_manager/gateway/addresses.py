@@ -36,7 +36,10 @@ COMMON = {80: HTTP_PORT, 443: HTTPS_PORT}
 
 @dataclass(slots=True)
 class FrontService:
-    """`ports` has the nodes' port for each port of TCP, 0 if none is free, and `udp` the applications."""
+    """A LoadBalancer Service that exposes Gateway listeners.
+
+    `ports` maps each TCP port to the proxies' host port, 0 if none is free. `udp` maps each UDP port to its backends.
+    """
 
     name: str
     address: str = ""
@@ -63,7 +66,7 @@ def name_of(gateway: str) -> str:
 def fronts(
     states: Iterable[GatewayState], present: Mapping[str, Service], is_shared: bool
 ) -> dict[str, list[FrontService]]:
-    """The Services of each Gateway. Ports of the nodes stay as `present` Services have them."""
+    """Returns each Gateway's desired LoadBalancer Services, keeping the host ports of the `present` Services."""
     kept = {
         (name, port.port): port.targetPort
         for name, service in present.items()
@@ -105,25 +108,28 @@ def fronts(
 def assigned(
     state: GatewayState, mine: Sequence[FrontService], present: Mapping[str, Service]
 ) -> tuple[list[str], Problem | None]:
-    """The Gateway's addresses, and why it lacks some."""
+    """Returns the Gateway's addresses, and a (reason, message) if any are missing."""
     services = [present[one.name] for one in mine if one.name in present]
     found = [addresses_of(service) for service in services]
-    asked = [one["value"] for one in state.gateway.spec.addresses if one.get("value")]
+    requested = [one["value"] for one in state.gateway.spec.addresses if one.get("value")]
     if all(one.address for one in mine):
         addresses = [address for one in found for address in one]
     else:  # all of them lead to the same nodes
         addresses = [address for address in (found or [{}])[0] if all(address in one for one in found)]
-        addresses = [address for address in addresses if not asked or address in asked]
+        addresses = [address for address in addresses if not requested or address in requested]
     if any(0 in one.ports.values() for one in mine):
         return addresses, ("NoResources", f"all {len(OTHER_PORTS)} ports that nodes have for Gateways are in use")
     text = next(filter(None, map(complaint, services)), "the load balancer has given no address yet")
-    if lacking := [address for address in asked if address not in addresses]:
+    if lacking := [address for address in requested if address not in addresses]:
         return addresses, ("AddressNotUsable", f"{lacking[0]} cannot be used: {text}")
     return addresses, None if addresses else ("AddressNotAssigned", text)
 
 
 def udp_slices(front: FrontService, behind: Callable[[str], Iterable[EndpointSlice]]) -> Iterator[Obj]:
-    """`behind` gives the slices of an application's Service by its key. Weights say how often each endpoint counts."""
+    """Yields the EndpointSlices that send a Gateway's UDP ports directly to their weighted backends.
+
+    `behind` returns a backend Service's slices by its key.
+    """
     for port, shares in front.udp.items():
         known = [
             [

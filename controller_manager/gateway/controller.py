@@ -1,8 +1,7 @@
-"""Publishes what Gateways serve for the nodes' proxies, keeps the Services in front of these, and writes statuses.
-Upstream leaves this to others.
+"""The Gateway API controller: publishes routes for the node proxies, maintains their Services, and writes statuses.
 
-The kinds of the Gateway API are custom ones, and most clusters have no Gateway. So only GatewayClasses and Gateways are
-watched at first, if the cluster has these kinds, and the others when a Gateway is ours.
+Upstream leaves this to others. The Gateway API consists of CRDs, and most clusters have no Gateway. So only
+GatewayClasses and Gateways are watched at first, if installed, and the other kinds once a Gateway is ours.
 """
 
 import asyncio
@@ -79,14 +78,14 @@ class GatewayController(Controller):
         self._slices = informers.of(SLICES, EndpointSlice)
         self._slices.add_index("service", service_of)
         self._definition = informers.of(DEFINITIONS, AnyObject, f"gatewayclasses.{GROUP}")
-        #: Those that are not always there, by plural or path, and what runs them.
+        #: The informers started on demand, by plural or path, and their tasks.
         self._late: dict[str, Informer[Any]] = {}
         self.running: dict[str, asyncio.Task[None]] = {}
-        #: What the last decision has asked for, present or not: collection and key.
+        #: The (collection, key) of each object that the last sync looked up, found or not.
         self._asked: set[tuple[str, str]] = set()
         #: When something for the proxies changed last, and first since statuses were written; 0 if not since then.
         self._changed = self._since = 0.0
-        #: Those whose objects are known.
+        #: The resources whose informers have had time to sync.
         self._watched: Set[str] = frozenset()
         self._pairs = Pairs()
         self._documents = PublishedDocuments()
@@ -116,7 +115,7 @@ class GatewayController(Controller):
     # -- The kinds
 
     async def follow_kinds(self) -> None:
-        """Runs for ever: begins and ends watches as kinds come and go."""
+        """Starts and stops informers as Gateway API CRDs are installed and removed. Runs forever."""
         while True:
             self._is_new.clear()  # first: what comes during the request may be missing in its answer
             served = set(self.running)
@@ -180,25 +179,25 @@ class GatewayController(Controller):
         present = {one.metadata.name: one for one in self._services.in_namespace(NAMESPACE)}
         fronts = addresses.fronts(decision.gateways.values(), present, self._is_shared)
         wanted = {one.name: one for mine in fronts.values() for one in mine}
-        made: list[tuple[str, Obj]] = []
+        desired: list[tuple[str, Obj]] = []
         for name, state in decision.gateways.items():
             with self._troubles.of(f"Gateway {name}"):
-                found, lack = addresses.assigned(state, fronts[name], present)
+                found, problem = addresses.assigned(state, fronts[name], present)
                 ports = {port: target for one in fronts[name] for port, target in one.ports.items() if target}
                 routes = replace(document(state, ports), has_own_address=not self._is_shared)
                 if size(routes) > MAX_BYTES:
-                    lack = "NoResources", f"its routes and certificates need more than {MAX_BYTES >> 20} MiB"
+                    problem = "NoResources", f"its routes and certificates need more than {MAX_BYTES >> 20} MiB"
                     routes = replace(routes, listeners=(), claims=fitting(state.claims))
                 notes = {GATEWAY_SOURCE: name, SHARED: str(any(one.name == SERVICE for one in fronts[name])).lower()}
                 meta = {"name": name_of(name), "namespace": NAMESPACE, "annotations": notes}
-                made.append((SECRETS, {"metadata": meta, "type": TYPE, "data": pack(routes)}))
-                told = statuses.gateway(state, found, lack, now)
-                apart.append([_status(f"{ROOT}/gateways", state.gateway, told)])
+                desired.append((SECRETS, {"metadata": meta, "type": TYPE, "data": pack(routes)}))
+                status = statuses.gateway(state, found, problem, now)
+                apart.append([_status(f"{ROOT}/gateways", state.gateway, status)])
         for front in wanted.values():
             is_used = bool(front.udp) or any(front.ports.values())
-            made += [(SERVICES, front.body())] if is_used and front.name != SERVICE else []
-            made += [(PIECES, body) for body in addresses.udp_slices(front, self._behind)]
-        if changes := list(self._keep(made)):
+            desired += [(SERVICES, front.body())] if is_used and front.name != SERVICE else []
+            desired += [(PIECES, body) for body in addresses.udp_slices(front, self._behind)]
+        if changes := list(self._keep(desired)):
             self._changed, self._since = now, self._since or now
         wait = min(self._changed + SETTLE_SECONDS, self._since + MAX_WAIT_SECONDS) - now
         if self._since and wait > 0:  # a status that is true before the proxies follow it would mislead clients

@@ -1,6 +1,6 @@
-"""Decides for all Gateways together what is served: their listeners, and the routes that these get. Pure.
+"""Validates the listeners of all Gateways and attaches routes to them. No I/O.
 
-One odd object never disturbs the others: it is left out, and `Troubles` tells of it.
+An object that causes an error is skipped and reported through `Troubles`, so that it cannot affect the others.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -36,6 +36,8 @@ class ParentState:
 
 @dataclass(slots=True)
 class GatewayState:
+    """A Gateway with its validated listeners and their attached routes."""
+
     gateway: Gateway
     translator: Translator
     #: Why it is not served at all.
@@ -79,7 +81,9 @@ def decide(
     is_shared: bool = False,
     published: Published | None = None,
 ) -> Decision:
-    """`gateways` are those of our classes, the oldest first; `routes` are by their kind. If `is_shared`, all Gateways
+    """Validates all listeners and attaches the routes.
+
+    `gateways` are the Gateways of our classes, oldest first; `routes` are keyed by kind. With `is_shared`, all Gateways
     have the same addresses.
     """
     decision = Decision()
@@ -167,7 +171,7 @@ def attach(
     state: GatewayState,
     owners: GatewayHosts,
 ) -> ParentState:
-    """Adds the route's rules to those of the parent's `listeners` that it names and that take it.
+    """Attaches a route to the listeners that its parentRef selects and that allow it. Returns the parent's status.
 
     Call it for the oldest route first.
     """
@@ -202,7 +206,7 @@ def attach(
 
 
 def document(state: GatewayState, ports: Mapping[int, int]) -> RoutesDocument:
-    """What the nodes' proxies do for a Gateway. `ports` has the nodes' port for each port of the Gateway."""
+    """Builds the proxy configuration for a Gateway. `ports` maps listener ports to the proxies' host ports."""
     found = []
     for one in state.served:
         spec = one.spec
@@ -213,6 +217,8 @@ def document(state: GatewayState, ports: Mapping[int, int]) -> RoutesDocument:
             )
             protocol = "http" if spec.protocol in ("HTTP", "HTTPS") else "tcp"
             port, host = ports[spec.port], spec.hostname.lower()
-            made = ProxyListener(port, protocol, one.tls, host, sites, one.certificates, one.clients, spec.port)
-            found.append(replace(made, namespaces=(one.owner.metadata.namespace,)) if host.startswith("*") else made)
+            listener = ProxyListener(port, protocol, one.tls, host, sites, one.certificates, one.clients, spec.port)
+            found.append(
+                replace(listener, namespaces=(one.owner.metadata.namespace,)) if host.startswith("*") else listener
+            )
     return RoutesDocument(tuple(found), state.claims)

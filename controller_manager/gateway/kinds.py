@@ -1,6 +1,6 @@
-"""The kinds of the Gateway API as views. All kinds of routes have one, since most of their fields are alike.
+"""Typed views of the Gateway API kinds. All route kinds share one view, since most of their fields are alike.
 
-Parts that are only translated stay JSON. Their fields are as the definitions promise, and have their defaults.
+Parts that are only translated stay JSON; the CRDs guarantee their fields and defaults.
 """
 
 # No `from __future__ import annotations`: msgspec would compile each annotation again at every start.
@@ -24,7 +24,7 @@ class ParentRef(Struct, frozen=True):
 
 
 class ObjectRef(Struct, frozen=True):
-    """What backends have besides is ignored for Secrets and ConfigMaps."""
+    """A reference to a backend, Secret or ConfigMap. Port, weight and filters apply only to backends."""
 
     name: str
     kind: str = "Secret"
@@ -76,7 +76,7 @@ class Listener(Struct, frozen=True):
 
 
 class ClientValidation(Struct, frozen=True):
-    """Which certificates clients need."""
+    """A Gateway's settings for validating client certificates."""
 
     caCertificateRefs: list[ObjectRef] = []
     mode: str = "AllowValidOnly"
@@ -95,7 +95,7 @@ class GatewaySpec(Struct, frozen=True):
 
 
 class Gateway(Struct, frozen=True):
-    """Or a ListenerSet, which adds to the listeners of a Gateway."""
+    """A Gateway, or a ListenerSet that adds listeners to a Gateway."""
 
     metadata: Meta
     spec: GatewaySpec = GatewaySpec()

@@ -1,7 +1,7 @@
-"""Decides which listeners of a Gateway, and of the ListenerSets that add to it, can be served. Pure.
+"""Validates the listeners of a Gateway and its ListenerSets. No I/O.
 
-Listeners of one object that nobody could tell apart are all refused. Between objects the Gateway's own come first, then
-those of the oldest ListenerSet.
+Indistinguishable listeners of one object are all rejected. Between objects, the Gateway's own listeners take
+precedence, then those of the oldest ListenerSet.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -45,7 +45,7 @@ class ListenerState:
 
     @property
     def tls(self) -> str:
-        """As in `ProxyListener`."""
+        """The TLS mode as in `ProxyListener`: "terminate", "pass", or "" without TLS."""
         mode = self.spec.tls.mode if self.spec.tls is not None else "Terminate"
         return ("pass" if mode == "Passthrough" else "terminate") if self.spec.protocol in _BY_NAME else ""
 
@@ -54,7 +54,7 @@ class ListenerState:
         return self.refused is None and bool(self.kinds) and (self.tls != "terminate" or bool(self.secrets))
 
     def accepts(self, kind: str, namespace: str, labels: Labels) -> bool:
-        """Whether routes of this kind and namespace may use it."""
+        """Returns whether the listener allows routes of this kind and namespace."""
         wanted = self.spec.allowedRoutes.namespaces
         return any(one.kind == kind for one in self.kinds) and selects(wanted, self.owner, namespace, labels)
 
@@ -72,22 +72,23 @@ def judge(
     references: References,
     denial: Callable[[str], str],
 ) -> list[ListenerState]:
-    """The listeners of the Gateway itself, or of one of its sets. `taken` has those that came before, and grows.
+    """Validates the listeners of a Gateway or ListenerSet. Adds accepted listeners to `taken`, which holds earlier
+    ones.
 
     `denial` returns why `owner` may not use a hostname, or "".
     """
     new = [ListenerState(owner, spec) for spec in owner.spec.listeners]
-    for one in new:
-        _check(one, gateway, references)
-        if message := denial(one.spec.hostname.lower()):
-            one.refused, one.is_conflicted = ("HostnameConflict", message), True
-    for others in ([taken[place] for one in new for place in _places(one.spec) if place in taken], new):
-        able = [one for one in new if one.refused is None]
-        clashes = [(one, reason) for one in able if (reason := _conflict(one, others))]
-        for one, reason in clashes:
-            one.refused = reason, f"port {one.spec.port} is used by another listener {_CLASHES[reason]}"
-            one.is_conflicted = True
-    taken |= {place: one for one in new if one.refused is None for place in _places(one.spec)}
+    for listener in new:
+        _check(listener, gateway, references)
+        if message := denial(listener.spec.hostname.lower()):
+            listener.refused, listener.is_conflicted = ("HostnameConflict", message), True
+    for others in ([taken[place] for listener in new for place in _places(listener.spec) if place in taken], new):
+        able = [listener for listener in new if listener.refused is None]
+        clashes = [(listener, reason) for listener in able if (reason := _conflict(listener, others))]
+        for listener, reason in clashes:
+            listener.refused = reason, f"port {listener.spec.port} is used by another listener {_CLASHES[reason]}"
+            listener.is_conflicted = True
+    taken |= {place: listener for listener in new if listener.refused is None for place in _places(listener.spec)}
     return new
 
 
@@ -96,20 +97,23 @@ def _places(spec: Listener) -> list[Place]:
 
 
 def share(gateways: Iterable[Sequence[ListenerState]]) -> None:
-    """For Gateways with the same addresses, the oldest first: refuses listeners whose port or host has another use."""
+    """Rejects listeners whose port or host conflicts among Gateways with shared addresses. Pass the oldest first."""
     users: dict[tuple[int, bool], tuple[str, int]] = {(80, False): ("HTTP", 0), (443, False): ("HTTPS", 0)}  # Ingresses
     hosts: dict[tuple[int, str], object] = {(443, ""): ("terminate", "HTTPS", None)}  # Ingresses, too
     for number, listeners in enumerate(gateways, 1):
-        for one in listeners:
-            protocol, port, host = one.spec.protocol, one.spec.port, one.spec.hostname.lower()
-            if one.refused is None:
+        for listener in listeners:
+            protocol, port, host = listener.spec.protocol, listener.spec.port, listener.spec.hostname.lower()
+            if listener.refused is None:
                 other, user = users.setdefault((port, protocol == "UDP"), (protocol, number))
                 if not ({protocol, other} <= _BY_NAME or protocol == other == "HTTP" or number == user):
                     text = f"port {port} is used by another Gateway or an Ingress with {other}, at the same addresses"
-                    one.refused = "PortUnavailable", text
-                elif one.tls and hosts.setdefault((port, host), tls := (one.tls, protocol, one.clients)) != tls:
+                    listener.refused = "PortUnavailable", text
+                elif (
+                    listener.tls
+                    and hosts.setdefault((port, host), tls := (listener.tls, protocol, listener.clients)) != tls
+                ):
                     text = f"another Gateway or an Ingress has other TLS for {host or 'all hosts'} at port {port}"
-                    one.refused = "PortUnavailable", f"{text}, at the same addresses; name another hostname"
+                    listener.refused = "PortUnavailable", f"{text}, at the same addresses; name another hostname"
 
 
 def _conflict(one: ListenerState, others: Sequence[ListenerState]) -> str:
@@ -162,7 +166,7 @@ def _check(one: ListenerState, gateway: Gateway, references: References) -> None
 
 
 def client_validation(gateway: Gateway, port: int) -> ClientValidation | None:
-    """What the Gateway says of the certificates of clients at a port."""
+    """Returns the Gateway's client certificate validation for a port, or None."""
     frontend = gateway.spec.tls.get("frontend") or {}
     own = [one["tls"] for one in frontend.get("perPort") or () if one["port"] == port]
     wanted = (own[0] if own else frontend.get("default") or {}).get("validation")

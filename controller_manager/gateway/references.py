@@ -1,5 +1,6 @@
-"""Resolves what Gateways and routes refer to: certificates, authorities and Services, also in other namespaces, if a
-ReferenceGrant there allows it. BackendTLSPolicies say how the proxy speaks to a Service. Pure.
+"""Resolves the certificates, CA bundles and Services that Gateways and routes refer to. No I/O.
+
+Cross-namespace references need a ReferenceGrant. BackendTLSPolicies determine how the proxy connects to a Service.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,7 +22,7 @@ Problem = tuple[str, str]
 
 
 class Unresolved(Exception):
-    """A reference leads nowhere. `problem` is for the condition `ResolvedRefs`."""
+    """A reference cannot be resolved. `problem` is the reason and message for the `ResolvedRefs` condition."""
 
     def __init__(self, reason: str, message: str) -> None:
         super().__init__(message)
@@ -30,7 +31,7 @@ class Unresolved(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Origin:
-    """The object that has a reference."""
+    """The kind and namespace of the object that holds a reference."""
 
     kind: str
     namespace: str
@@ -38,7 +39,7 @@ class Origin:
 
 @dataclass(frozen=True, slots=True)
 class PolicyState:
-    """`tls` is None if the policy cannot be followed; then requests fail."""
+    """A validated BackendTLSPolicy. `tls` is None if it cannot be applied; requests then fail."""
 
     policy: Other
     tls: BackendTls | None
@@ -48,7 +49,7 @@ class PolicyState:
 
 @dataclass(frozen=True)
 class References:
-    """Lookups are by `namespace/name`."""
+    """Resolves Gateway API references, through lookup functions that take `namespace/name`."""
 
     service: Callable[[str], Service | None]
     secret: Callable[[str], Secret | None]
@@ -82,7 +83,7 @@ class References:
         return f"{namespace}/{ref.name}"
 
     def certificate(self, ref: ObjectRef, origin: Origin, reason: str = "InvalidCertificateRef") -> str:
-        """PEM of the chain and key. Raises Unresolved."""
+        """Returns the PEM certificate chain and key of a referenced Secret. Raises `Unresolved`."""
         if (ref.group, ref.kind) != ("", "Secret"):
             raise Unresolved(reason, f"a certificate is in a Secret, and not in a {ref.kind}")
         secret = self.secret(key := self._at(ref, origin))
@@ -94,7 +95,7 @@ class References:
             raise Unresolved(reason, f"Secret {key}: {error}") from error
 
     def authorities(self, refs: Iterable[ObjectRef], origin: Origin, kind_reason: str) -> tuple[str, Problem | None]:
-        """PEM of all that can be read, and what is wrong with one of the others."""
+        """Returns the PEM bundle of all readable CA ConfigMaps, and the error of an unreadable reference, if any."""
         found, problem = [], None
         for ref in refs:
             try:
@@ -113,8 +114,9 @@ class References:
         return "".join(found), problem
 
     def backend(self, ref: ObjectRef, origin: Origin, default: str, gateway: str, client: str) -> RouteBackend:
-        """The port of a Service that a route leads to. `default` is the protocol without `appProtocol`, `client` the
-        certificate that the proxy shows. Raises Unresolved.
+        """Resolves a backendRef to a Service port. Raises `Unresolved`.
+
+        `default` is the protocol if there is no `appProtocol`; `client` is the proxy's client certificate.
         """
         if (ref.group, ref.kind) != ("", "Service"):
             raise Unresolved("InvalidKind", f"requests can go to a Service, and not to a {ref.kind}")
@@ -140,7 +142,7 @@ class References:
 
     @cached_property
     def judged(self) -> list[PolicyState]:
-        """The oldest policy counts, for a port before one for the whole Service."""
+        """The validated BackendTLSPolicies. The oldest wins, and a port's policy overrides the whole Service's."""
         owners: dict[tuple[str, str], str] = {}
         ordered = sorted(self.policies, key=lambda one: (one.metadata.creationTimestamp or "", one.metadata.key))
         named = {f"BackendTLSPolicy {one.metadata.key}": one for one in ordered}
@@ -167,7 +169,7 @@ class References:
         return {target: one for one in reversed(self.judged) for target in _targets(one.policy)}  # the oldest stays
 
     def ancestors(self, policy: Other) -> list[str]:
-        """The Gateways that lead to its targets."""
+        """Returns the keys of the Gateways that route to a policy's targets."""
         return sorted({one for key, _ in _targets(policy) for one in self.reached.get(key, ())})
 
 

@@ -31,14 +31,14 @@ Ranked = tuple[tuple[Any, ...], routes.RouteRule]
 
 @dataclass(slots=True)
 class Translator:
-    """For the routes of one Gateway. `client` is the certificate that the proxy shows to applications."""
+    """Translates one Gateway's routes into proxy rules. `client` is the client certificate for backends."""
 
     references: References
     gateway: str
     client: str = ""
 
     def rules(self, route: Route, kind: str) -> tuple[list[Ranked], Problem | None]:
-        """The rules, and the first reference that leads nowhere."""
+        """Returns a route's proxy rules with their precedence, and its first unresolved reference, if any."""
         found: list[Ranked] = []
         problems: list[Problem] = []
         origin = Origin(kind, route.metadata.namespace)
@@ -48,9 +48,9 @@ class Translator:
             text = f"annotation {min(foreign)} may restrict access in a way that skiff cannot enforce on a route"
             problems.append((UNENFORCEABLE, f"{text}; until it is removed, all requests get status 500"))
         for number, rule in enumerate(route.spec.rules):
-            made = routes.RouteRule() if foreign else self._rule(rule, origin, problems)
+            translated = routes.RouteRule() if foreign else self._rule(rule, origin, problems)
             for place, match in enumerate(rule.matches or ({},)):
-                one = _matching(match, made)
+                one = _matching(match, translated)
                 specific = (not one.method, -len(one.headers), -len(one.query))
                 by_path = _RANKS["prefix" if one.any_service else one.kind], one.rank
                 found.append(((by_path, specific, age, (number, place)), one))

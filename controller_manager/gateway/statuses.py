@@ -25,17 +25,17 @@ def gateway_class(one: Other, now: float) -> Obj:
     ref = one.spec.get("parametersRef")
     problem = ("InvalidParameters", "spec.parametersRef: there are no parameters") if ref else None
     new = said("Accepted", problem), said("SupportedVersion", None)
-    told = conditions(one.status, one.metadata.generation, now, *new)
-    return {"conditions": told, "supportedFeatures": [{"name": name} for name in _FEATURES]}
+    updated = conditions(one.status, one.metadata.generation, now, *new)
+    return {"conditions": updated, "supportedFeatures": [{"name": name} for name in _FEATURES]}
 
 
 def said(kind: str, problem: Problem | None, good: str = "") -> Condition:
-    """True with the reason `good`, or False because of the problem."""
+    """Returns a condition that is False with `problem`, or otherwise True with the reason `good`."""
     return Condition(kind, "False", *problem) if problem is not None else Condition(kind, "True", good or kind)
 
 
 def conditions(status: Obj, generation: int, now: float, *new: Condition) -> list[Obj]:
-    """Types that are not in `new` go. The definitions want a message, even an empty one."""
+    """Returns the `new` conditions as JSON, dropping other types. Empty messages stay, since the CRDs require them."""
     present = msgspec.convert(status.get("conditions") or [], list[Condition])
     found = [one for one in present if condition(new, one.type) is not None]
     for one in new:
@@ -45,16 +45,20 @@ def conditions(status: Obj, generation: int, now: float, *new: Condition) -> lis
 
 
 def listeners(states: Sequence[ListenerState], status: Obj, generation: int, now: float) -> list[Obj]:
-    before = {one["name"]: one for one in status.get("listeners") or ()}
+    before = {listener["name"]: listener for listener in status.get("listeners") or ()}
     found = []
-    for one in states:
-        broken = None if one.is_usable else one.refused or ("Invalid", (one.unresolved or ("", ""))[1])
-        clash = one.refused if one.is_conflicted and one.refused else ("NoConflicts", "")
-        new = [said("Accepted", one.refused), said("Programmed", broken), said("ResolvedRefs", one.unresolved)]
-        new.append(Condition("Conflicted", str(one.is_conflicted), *clash))
-        told = conditions(before.get(one.spec.name, {}), generation, now, *new)
-        use = {"supportedKinds": msgspec.to_builtins(one.kinds), "attachedRoutes": one.attached}
-        found.append({"name": one.spec.name, **use, "conditions": told})
+    for listener in states:
+        broken = None if listener.is_usable else listener.refused or ("Invalid", (listener.unresolved or ("", ""))[1])
+        clash = listener.refused if listener.is_conflicted and listener.refused else ("NoConflicts", "")
+        new = [
+            said("Accepted", listener.refused),
+            said("Programmed", broken),
+            said("ResolvedRefs", listener.unresolved),
+        ]
+        new.append(Condition("Conflicted", str(listener.is_conflicted), *clash))
+        updated = conditions(before.get(listener.spec.name, {}), generation, now, *new)
+        use = {"supportedKinds": msgspec.to_builtins(listener.kinds), "attachedRoutes": listener.attached}
+        found.append({"name": listener.spec.name, **use, "conditions": updated})
     return found
 
 
@@ -69,7 +73,7 @@ def _acceptance(states: Sequence[ListenerState], refused: Problem | None) -> Con
 
 
 def gateway(state: GatewayState, addresses: list[str], lack: Problem | None, now: float) -> Obj:
-    """`lack`: why it has no address, or not the one that it asks for."""
+    """Builds a Gateway's status. `lack` is why it has no address, or not the requested address."""
     one, own = state.gateway, state.own
     accepted = _acceptance(own, state.refused)
     if accepted.status == "False":
@@ -96,8 +100,8 @@ def listener_set(one: Gateway, parent: GatewayState, now: float) -> Obj:
     accepted = _acceptance(states, refused)
     programmed = said("Programmed", (accepted.reason, accepted.message) if accepted.status == "False" else None)
     generation = one.metadata.generation
-    told = conditions(one.status, generation, now, accepted, programmed)
-    return {"conditions": told, "listeners": listeners(states, one.status, generation, now)}
+    updated = conditions(one.status, generation, now, accepted, programmed)
+    return {"conditions": updated, "listeners": listeners(states, one.status, generation, now)}
 
 
 def _entries(
@@ -109,8 +113,8 @@ def _entries(
     ours = [each for each in present if each["controllerName"] == GATEWAY_CONTROLLER]
     for ref, states in new:
         before: Obj = next((each for each in ours if each[about] == ref), {})
-        told = conditions(before, one.metadata.generation, now, *states)
-        found.append({about: ref, "controllerName": GATEWAY_CONTROLLER, "conditions": told})
+        updated = conditions(before, one.metadata.generation, now, *states)
+        found.append({about: ref, "controllerName": GATEWAY_CONTROLLER, "conditions": updated})
     # Another controller may put its parts last, too: a write only for the order would be answered by the next one.
     return list(present) if len(found) == len(present) and all(each in present for each in found) else found
 
@@ -124,8 +128,10 @@ def route(one: Route, parents: Iterable[ParentState], now: float) -> list[Obj]:
 
 
 def policy(state: PolicyState, gateways: Iterable[str], now: float) -> list[Obj]:
-    """`gateways` are those that lead to its target; 16 have a place, with those of other controllers."""
-    told = [said("Accepted", state.accepted), said("ResolvedRefs", state.resolved)]
+    """Builds a BackendTLSPolicy's status.ancestors from `gateways`: at most 16, including other
+    controllers' entries.
+    """
+    updated = [said("Accepted", state.accepted), said("ResolvedRefs", state.resolved)]
     names = (key.partition("/") for key in gateways)
     refs = ({"group": GROUP, "kind": "Gateway", "namespace": place, "name": name} for place, _, name in names)
-    return _entries(state.policy, "ancestors", "ancestorRef", ((ref, told) for ref in refs), now)[:16]
+    return _entries(state.policy, "ancestors", "ancestorRef", ((ref, updated) for ref in refs), now)[:16]

@@ -37,7 +37,7 @@ TRIES = 5
 
 @dataclass(frozen=True, slots=True)
 class AutoscalerSettings:
-    """Times in seconds."""
+    """The values of the --horizontal-pod-autoscaler-* flags. Durations are in seconds."""
 
     period: float = 15.0
     stabilization: float = 300.0
@@ -46,7 +46,7 @@ class AutoscalerSettings:
 
 
 class GaveUp(Exception):
-    """No decision is possible now; conditions and events give the reason."""
+    """The HPA cannot scale its target now; conditions and Events give the reason."""
 
 
 @dataclass(slots=True)
@@ -105,18 +105,18 @@ class HorizontalPodAutoscalerController(Syncer):
         self._autoscalers.add_key_handler(enqueue, shown=lambda one: one.spec)
 
     async def sync(self, key: str, now: float) -> float | None:
-        found = self._autoscalers.get(key)
-        if found is None or found.metadata.uid != self._uids.get(key):  # it may have the name of a deleted one
+        hpa = self._autoscalers.get(key)
+        if hpa is None or hpa.metadata.uid != self._uids.get(key):  # it may have the name of a deleted one
             for kept in (self._histories, self._wrote, self._uids):
                 kept.pop(key, None)
             self._selectors.remove(key.partition("/")[0], key)
-        if found is None:
+        if hpa is None:
             return None
-        self._uids[key] = found.metadata.uid
+        self._uids[key] = hpa.metadata.uid
         if self._autoscalers.revision < self._wrote.get(key, 0):
             return 1.0  # the status that is known here is old, and may hide that the target was scaled to zero
-        status = found.status
-        this = _Round(found, now, self._recorder, list(status.conditions or ()), list(status.currentMetrics or ()))
+        status = hpa.status
+        this = _Round(hpa, now, self._recorder, list(status.conditions or ()), list(status.currentMetrics or ()))
         this.current, this.desired, this.scaled = status.currentReplicas, status.desiredReplicas, status.lastScaleTime
         this.generation = status.observedGeneration
         shown = this.status()
@@ -125,10 +125,10 @@ class HorizontalPodAutoscalerController(Syncer):
         except GaveUp as reason:
             log.debug("%s: %s", key, reason)
         if this.status() != shown:
-            path = f"{found.metadata.path(COLLECTION)}/status"
+            path = f"{hpa.metadata.path(COLLECTION)}/status"
             try:
-                answer = await self._client.patch(path, {"status": this.status()}, MERGE)
-                self._wrote[key] = int(answer["metadata"]["resourceVersion"])
+                response = await self._client.patch(path, {"status": this.status()}, MERGE)
+                self._wrote[key] = int(response["metadata"]["resourceVersion"])
             except StatusError as error:
                 if error.reason != "NotFound":
                     this.tell("FailedUpdateStatus", str(error))
@@ -136,7 +136,7 @@ class HorizontalPodAutoscalerController(Syncer):
         return self._settings.period
 
     async def _look(self, this: _Round) -> None:
-        """Raises GaveUp."""
+        """Computes the desired replicas and rescales the target. Raises `GaveUp`."""
         spec, key = this.found.spec, this.found.metadata.key
         path, scale = await self._scale(this)
         message = "the HPA controller was able to get the target's current scale"
@@ -158,16 +158,16 @@ class HorizontalPodAutoscalerController(Syncer):
             desired, reason = least, "Current number of replicas below Spec.MinReplicas"
         else:
             try:
-                answer = await self._ask(this, scale)
+                proposal = await self._ask(this, scale)
             except GaveUp as error:
                 this.tell("FailedComputeMetricsReplicas", str(error))
                 raise
-            reason = "All metrics below target" if answer.replicas < current else ""
-            if answer.replicas > current:
-                reason = f"{answer.name} above target"
+            reason = "All metrics below target" if proposal.replicas < current else ""
+            if proposal.replicas > current:
+                reason = f"{proposal.name} above target"
             allowed = Range(least, spec.maxReplicas)
             window = self._settings.stabilization
-            step = next_step(current, answer.replicas, allowed, spec.behavior, window, history, this.now)
+            step = next_step(current, proposal.replicas, allowed, spec.behavior, window, history, this.now)
             this.mark("AbleToScale", True, *step.able)
             this.mark("ScalingLimited", step.is_limited, *step.limit)
             desired = step.replicas
@@ -210,19 +210,19 @@ class HorizontalPodAutoscalerController(Syncer):
         """The result of the metric that needs most replicas. Raises GaveUp."""
         spec = this.found.spec
         situation = await self._situation(this, scale)
-        answers: list[ReplicaProposal] = []
+        proposals: list[ReplicaProposal] = []
         failures: list[Failed] = []
         for one in spec.metrics:
             try:
-                answer = await measure(one, situation, self._sources)
+                proposal = await measure(one, situation, self._sources)
             except Failed as error:
                 this.tell(error.reason, error.problem)
                 failures.append(error)
                 this.metrics.append({"type": ""})
                 continue
-            answers.append(answer)
-            this.metrics.append(answer.status)
-        best = max(answers, key=lambda one: one.replicas, default=None)
+            proposals.append(proposal)
+            this.metrics.append(proposal.status)
+        best = max(proposals, key=lambda one: one.replicas, default=None)
         if best is None or (failures and best.replicas < this.current):
             # A metric without a result might have needed more replicas.
             first = failures[0]

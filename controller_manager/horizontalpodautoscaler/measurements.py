@@ -1,4 +1,4 @@
-"""The result of each metric of an autoscaler: its number of replicas and entry for the status, or why there is none."""
+"""Evaluates each metric of an HPA into a proposed replica count and a status entry, or an error."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -17,7 +17,7 @@ MILLI = 10**6
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """The target has `present` replicas, and its spec asks for `wanted`."""
+    """The state of an HPA's scale target. `present` is its status.replicas, `wanted` its spec.replicas."""
 
     namespace: str
     selector: str
@@ -31,7 +31,7 @@ class Situation:
 
 @dataclass(frozen=True, slots=True)
 class ReplicaProposal:
-    """`name` is the metric's name in events and conditions."""
+    """The replica count that one metric proposes. `name` names the metric in Events and conditions."""
 
     replicas: int
     name: str
@@ -39,7 +39,10 @@ class ReplicaProposal:
 
 
 class Failed(Exception):
-    """The text is for the autoscaler's last event; `reason` and `problem` are for the metric's own."""
+    """An HPA metric could not be evaluated.
+
+    The message is for the HPA's final Event; `reason` and `problem` are for the metric's own Event.
+    """
 
     def __init__(self, reason: str, problem: str, sentence: str) -> None:
         super().__init__(sentence)
@@ -48,7 +51,7 @@ class Failed(Exception):
 
 
 async def measure(spec: MetricSpec, at: Situation, sources: Sources) -> ReplicaProposal:
-    """Raises Failed."""
+    """Fetches one HPA metric and returns the replica count that it proposes. Raises `Failed`."""
     source = spec.source or Source()
     try:
         match spec.type:

@@ -1,4 +1,4 @@
-"""Limits how fast a target may change to the size that its metrics demand. Pure except for its history.
+"""Applies an HPA's stabilization windows and scaling rate limits. Pure except for its history.
 
 Without `behavior` in the autoscaler: it grows at most to twice its size or to 4, and shrinks only to the highest size
 that was demanded within the stabilization window. With `behavior`, its own windows and policies apply (KEP-853).
@@ -19,7 +19,7 @@ Entry = tuple[float, int]
 
 @dataclass(slots=True)
 class History:
-    """Demanded sizes, and changes that were made: negative ones if the target has shrunk."""
+    """An HPA's recent recommendations and scale events; a scale-down is a negative change."""
 
     wanted: list[Entry] = field(default_factory=list)
     changes: list[Entry] = field(default_factory=list)
@@ -39,7 +39,7 @@ class Range:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The next size, and what conditions AbleToScale and ScalingLimited say of it, as reason and message."""
+    """The next replica count, with the (reason, message) of the AbleToScale and ScalingLimited conditions."""
 
     replicas: int
     able: tuple[str, str]
@@ -61,7 +61,10 @@ WITHIN = ("DesiredWithinRange", "the desired count is within the acceptable rang
 def next_step(
     current: int, wanted: int, allowed: Range, behavior: Behavior | None, window: float, history: History, now: float
 ) -> Step:
-    """`window`: seconds of stabilization before scaling down, for autoscalers that do not set it."""
+    """Returns the next replica count after stabilization and rate limits.
+
+    `window`: seconds of stabilization before scaling down, for autoscalers that do not set it.
+    """
     if behavior is None:
         stable = max([wanted, *(replicas for at, replicas in history.wanted if at >= now - window)])
         held = HELD_DOWN

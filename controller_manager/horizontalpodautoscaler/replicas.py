@@ -17,12 +17,12 @@ MAX_AMOUNT = (1 << 63) - 1
 
 
 class Unknown(Exception):
-    """The metric gives no number of replicas. The text is upstream's; users see it in conditions and events."""
+    """A metric yields no replica count. The message is upstream's and appears in conditions and Events."""
 
 
 @dataclass(frozen=True, slots=True)
 class Measured:
-    """What one pod uses, on average over the `window` seconds that end `at`."""
+    """A pod's metric value, averaged over the `window` seconds that end `at`."""
 
     value: int
     at: float = 0.0
@@ -42,7 +42,7 @@ class Tolerance:
 
 @dataclass(frozen=True, slots=True)
 class Patience:
-    """Seconds after a pod's start: while its CPU usage may come from starting, and until it is ready at first."""
+    """The HPA's CPU initialization period and initial readiness delay, in seconds from a pod's start."""
 
     initialization: float = 300.0
     readiness: float = 30.0
@@ -50,7 +50,7 @@ class Patience:
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """`ratio` to the target; `average` of the pods; `utilization` in percent of what they request."""
+    """A metric's current value: `ratio` to the target, `average` per pod, and `utilization` in percent of requests."""
 
     ratio: float
     average: int
@@ -65,7 +65,7 @@ Measure = Callable[[Mapping[str, int]], Use]
 
 @dataclass(frozen=True, slots=True)
 class Counted:
-    """`values` of the pods that count; the others by name."""
+    """The usable metric values by pod name, and the names of unready pods and of pods without metrics."""
 
     values: dict[str, int]
     ready: int
@@ -74,7 +74,7 @@ class Counted:
 
 
 def count(pods: Sequence[Pod], metrics: dict[str, Measured], is_cpu: bool, patience: Patience, now: float) -> Counted:
-    """Raises Unknown if no pod has a usable value."""
+    """Groups pods into ready, unready and missing metrics. Raises `Unknown` if no pod has a usable value."""
     if not pods:
         raise Unknown("no pods returned by selector while calculating replica count")
     ready, unready, missing, ignored = 0, set(), set(), set()
@@ -111,7 +111,7 @@ def _is_starting(pod: Pod, measured: Measured, patience: Patience, now: float) -
 def by_utilization(
     counted: Counted, requests: Mapping[str, int], percent: int, current: int, tolerance: Tolerance
 ) -> Proposal:
-    """For a target in per cent of the pods' requests. Raises Unknown."""
+    """Returns replicas and usage for a Utilization target, in percent of requests. Raises `Unknown`."""
 
     def measure(values: Mapping[str, int]) -> Use:
         known = [name for name in values if name in requests]
@@ -127,7 +127,7 @@ def by_utilization(
 
 
 def by_average(counted: Counted, target: int, current: int, tolerance: Tolerance) -> Proposal:
-    """For a target per pod."""
+    """Returns replicas and usage for a per-pod metric with an AverageValue target."""
 
     def measure(values: Mapping[str, int]) -> Use:
         average = sum(values.values()) // len(values)
@@ -158,7 +158,7 @@ def _settle(
 
 
 def by_value(value: int, target: int, pods: Sequence[Pod], current: int, tolerance: Tolerance) -> int:
-    """For a total value that should reach `target`. Raises Unknown."""
+    """Returns the replicas for an object or external metric with a Value target. Raises `Unknown`."""
     ratio = value / target
     if not current:  # there are no pods whose share could count
         return _ceil(ratio)
@@ -171,14 +171,14 @@ def by_value(value: int, target: int, pods: Sequence[Pod], current: int, toleran
 
 
 def by_share(value: int, target: int, current: int, tolerance: Tolerance) -> Proposal:
-    """For a total value that is divided by the number of replicas; there are `current` ones."""
+    """Returns replicas and usage for an object or external metric with an AverageValue target."""
     ratio = value / (target * current) if current else math.inf
     average = -(-value // current) if current else MAX_AMOUNT
     return current if tolerance.covers(ratio) else _ceil(value / target), Use(ratio, average)
 
 
 def request(pod: Pod, container: str, resource: str) -> int:
-    """What a pod requests, or one container if it is named. Raises Unknown if there is none."""
+    """Returns the resource request of a pod, or of the named container, in milli-units. Raises `Unknown` if unset."""
     sidecars = [one for one in pod.spec.initContainers if one.restartPolicy == "Always"]
     working = [*pod.spec.containers, *sidecars]
     whole = (pod.spec.resources.requests if pod.spec.resources else None) or {}

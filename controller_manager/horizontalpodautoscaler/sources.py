@@ -23,14 +23,14 @@ MAX_RESPONSE_BYTES = 16 << 20
 
 
 class Sources:
-    """All errors are Unknown, with upstream's text."""
+    """A client for the resource, custom and external metrics APIs. Raises `Unknown` with upstream's messages."""
 
     def __init__(self, client: RestClient, kinds: Kinds) -> None:
         self._client = client
         self._kinds = kinds
 
     async def resource(self, namespace: str, selector: str, name: str, container: str) -> dict[str, Measured]:
-        """The usage of each pod: of all its containers, or of one."""
+        """Returns each pod's usage of a resource, summed over all containers or for the named container."""
         path = f"/apis/metrics.k8s.io/v1beta1/namespaces/{namespace}/pods"
         try:
             items = await self._items(path, {"labelSelector": selector}, "resource")
@@ -46,7 +46,7 @@ class Sources:
         return found
 
     async def pods(self, namespace: str, selector: str, metric: MetricName) -> dict[str, Measured]:
-        """The metric's value for each pod."""
+        """Returns a custom metric's value for each selected pod."""
         try:
             path = f"{await self._custom()}/namespaces/{namespace}/pods/*/{quote(metric.name, safe='')}"
             query = {"labelSelector": selector, "metricLabelSelector": text_of(metric)}
@@ -62,7 +62,7 @@ class Sources:
         return found
 
     async def object(self, namespace: str, described: Reference, metric: MetricName) -> int:
-        """The one value of an object, in thousandths."""
+        """Returns a custom metric of one object, in milli-units."""
         try:
             base = f"{await self._custom()}/namespaces/{namespace}"
             group = described.apiVersion.rpartition("/")[0]
@@ -83,7 +83,7 @@ class Sources:
         return milli(items[0]["value"])
 
     async def external(self, namespace: str, metric: MetricName) -> int:
-        """All values together, in thousandths."""
+        """Returns the sum of an external metric's values, in milli-units."""
         path = f"/apis/external.metrics.k8s.io/v1beta1/namespaces/{namespace}/{quote(metric.name, safe='')}"
         try:
             items = await self._items(path, {"labelSelector": text_of(metric)}, "external")
@@ -95,14 +95,14 @@ class Sources:
     async def _items(self, path: str, query: dict[str, str], api: str, single: bool = False) -> Sequence[Obj]:
         try:
             params = {key: value for key, value in query.items() if value}
-            answer = await self._client.get(path, params, MAX_RESPONSE_BYTES)
+            response = await self._client.get(path, params, MAX_RESPONSE_BYTES)
         except failures(ValueError) as error:
-            said = str(error) or type(error).__name__
-            if said == "404 page not found":  # nobody serves this API
+            message = str(error) or type(error).__name__
+            if message == "404 page not found":  # nobody serves this API
                 group, *_, resource = path.removeprefix("/apis/").split("/")
-                said = f"the server could not find the requested resource (get {resource}.{group})"
-            raise Unknown(f"unable to fetch metrics from {api} metrics API: {said}") from error
-        items: list[Obj] = answer.get("items") or []
+                message = f"the server could not find the requested resource (get {resource}.{group})"
+            raise Unknown(f"unable to fetch metrics from {api} metrics API: {message}") from error
+        items: list[Obj] = response.get("items") or []
         if single and len(items) != 1:
             problem = f"the custom metrics API server returned {len(items)} results when we asked for exactly one"
             raise Unknown(f"unable to fetch metrics from {api} metrics API: {problem}")

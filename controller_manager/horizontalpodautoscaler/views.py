@@ -11,7 +11,7 @@ Amount = str | int | float
 
 
 def milli(amount: Amount) -> int:
-    """The quantity in whole thousandths, with which upstream calculates, too."""
+    """Converts a quantity to integer milli-units, in which upstream also calculates."""
     return Quantity.parse(amount).milli_value()
 
 
@@ -34,7 +34,7 @@ class MetricTarget(Struct, frozen=True):
 
 
 class Source(Struct, frozen=True):
-    """Any kind of metric: of a resource (`name`, `container`), or one with a name of its own (`metric`)."""
+    """An HPA metric source of any type: a resource (`name`, `container`) or a named metric (`metric`)."""
 
     name: str = ""
     container: str = ""

@@ -1,4 +1,4 @@
-"""Checks TLS Secrets before proxies get them: one that OpenSSL refuses would keep a proxy from loading all others."""
+"""Validates TLS Secrets for the proxies: a key pair that OpenSSL rejects would keep a proxy from loading any."""
 
 import asyncio
 import base64
@@ -23,7 +23,7 @@ _Pair = tuple[str, str]
 
 
 class Pairs:
-    """The certificates of Secrets. A check takes some milliseconds, so its result is remembered, also a refusal."""
+    """Validates the key pairs of TLS Secrets. Caches results and failures, since a check takes milliseconds."""
 
     def __init__(self) -> None:
         #: For each pair its PEM text, and what is wrong with it.
@@ -31,7 +31,7 @@ class Pairs:
         self._used: dict[_Pair, tuple[str, str]] = {}
 
     async def check(self, secrets: Iterable[Secret | None]) -> None:
-        """After each new one, other tasks can run, such as the renewal of the lease."""
+        """Validates uncached Secrets, yielding after each so that other tasks, such as Lease renewal, can run."""
         for secret in secrets:
             if secret is not None and not any(_pair(secret.data) in one for one in (self._used, self._known)):
                 with suppress(ValueError):  # `chain_and_key` is asked again, and says what is wrong
@@ -39,7 +39,7 @@ class Pairs:
                 await asyncio.sleep(0)
 
     def chain_and_key(self, data: Mapping[str, str]) -> str:
-        """PEM of the chain and key in a Secret's data. Raises ValueError that says what is wrong, without secrets."""
+        """Returns the PEM chain and key from a Secret's data. Raises ValueError, whose message reveals no secrets."""
         pair = _pair(data)
         found = self._used.get(pair) or self._known.get(pair)
         if found is None:
@@ -55,7 +55,7 @@ class Pairs:
         return pem
 
     def forget_others(self) -> None:
-        """Forgets what nobody has asked for since the last call."""
+        """Evicts the cache entries that were not used since the last call."""
         self._known, self._used = self._used, {}
 
 
@@ -64,8 +64,10 @@ def _pair(data: Mapping[str, str]) -> _Pair:
 
 
 def names(pem: str) -> tuple[str, ...]:
-    """The DNS names that the first certificate is for; the subject's name if it has no list of them. Its author chose
-    them, so those that no host can have are left out. Raises ValueError if they cannot be read.
+    """Returns the first certificate's DNS SANs, or its common name if it has no SAN extension.
+
+    Invalid host names are dropped, since the certificate's author chose them. Raises ValueError if the names are
+    unreadable.
     """
     certificate = x509.load_pem_x509_certificate(pem.encode())
     try:

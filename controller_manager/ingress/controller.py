@@ -1,4 +1,4 @@
-"""Publishes the routes of Ingresses, and writes their addresses and mistakes. Upstream leaves this to others.
+"""The Ingress controller: publishes routes, and writes addresses and warning Events. Upstream leaves this to others.
 
 An Ingress is ours if its class names our controller. The nodes' proxies are behind a Service of type LoadBalancer,
 which gets its addresses as all others do; it exists only while there are Ingresses, or Gateways that share it.
@@ -96,7 +96,7 @@ class IngressController(Controller):
         outcomes = routing.route(served.values(), objects, self._since)
         self._pairs.forget_others()
         front = self._services.get(PROXIES)
-        mistakes = self._warn_of_missing_classes(served)
+        events = self._warn_of_missing_classes(served)
         given = addresses_of(front) if front is not None else {}
         addresses = [msgspec.structs.replace(given[one], ipMode=None) for one in few(list(given))]
         reason = complaint(front) if front is not None else ""
@@ -105,15 +105,15 @@ class IngressController(Controller):
         apart: list[Batches] = [[_front_door(bool(served) or others, front)]]
         for name, outcome in outcomes.items():
             with self._troubles.of(name):
-                is_told = addresses == served[name].status.loadBalancer.ingress
-                told = [] if is_told else [_status(served[name], msgspec.to_builtins(addresses))]
-                apart.append([self._publish(served[name], outcome), told])
+                is_current = addresses == served[name].status.loadBalancer.ingress
+                status_patch = [] if is_current else [_status(served[name], msgspec.to_builtins(addresses))]
+                apart.append([self._publish(served[name], outcome), status_patch])
                 expired = expiry.warnings(outcome.certificates)
-                mistakes += self._complain(served[name], [*outcome.complaints, *expired, *no_address])
+                events += self._complain(served[name], [*outcome.complaints, *expired, *no_address])
         apart += self._withdraw(outcomes)  # last, so that a renamed Ingress does not release its hosts in between
         self._said = {name: said for name, said in self._said.items() if self._ingresses.get(name) is not None}
         # The events come first, since they are not planned again if a write fails.
-        return Plan([mistakes], soonest(self._troubles.look_again, expiry.requeue_after), apart)
+        return Plan([events], soonest(self._troubles.look_again, expiry.requeue_after), apart)
 
     def _since(self, ingress: Ingress) -> int:
         """Tells which of two Ingresses came first, also when they were created in the same second."""
@@ -163,10 +163,12 @@ class IngressController(Controller):
 
     def _complain(self, ingress: Ingress, complaints: list[routing.Complaint]) -> list[Action]:
         """Events for new complaints; earlier ones are not repeated."""
-        said = self._said.get(ingress.metadata.key, [])
+        reported = self._said.get(ingress.metadata.key, [])
         reference = reference_to("networking.k8s.io/v1", "Ingress", ingress.metadata)
         self._said[ingress.metadata.key] = complaints
-        return [Event(reference, "Warning", reason, text) for reason, text in complaints if (reason, text) not in said]
+        return [
+            Event(reference, "Warning", reason, text) for reason, text in complaints if (reason, text) not in reported
+        ]
 
 
 def _secrets_of(ingress: Ingress) -> list[str]:
@@ -181,7 +183,10 @@ def _published(secret: Secret) -> list[str]:
 
 
 def secret_name(key: str) -> str:
-    """`namespace.name`: unique, since a namespace has no dots. Names that would be too long are hashed."""
+    """Returns the name of the Secret that holds an Ingress's published routes.
+
+    `namespace.name`: unique, since a namespace has no dots. Names that would be too long are hashed.
+    """
     name = key.replace("/", ".", 1)
     return name if len(name) <= 253 else f"long.{hashlib.sha256(name.encode()).hexdigest()}"
 
@@ -195,13 +200,16 @@ def addresses_of(front: Service) -> dict[str, BalancerAddress]:
 
 
 def few(addresses: list[str]) -> list[str]:
-    """Those for a status. They come from both ends of a long list, so that it keeps both IP families."""
+    """Limits addresses to the number that a status holds, taking from both ends to keep both IP families."""
     ordered, half = sorted(addresses, key=lambda one: ":" in one), MAX_ADDRESSES // 2
     return ordered[:half] + ordered[-half:] if len(addresses) > MAX_ADDRESSES else addresses
 
 
 def front_spec(ports: Sequence[Obj], policy: str = "Local") -> Obj:
-    """What leads to the nodes' proxies. With `Local`, each serves what reaches it, and applications learn who asks."""
+    """Returns the spec of a LoadBalancer Service for the node proxies.
+
+    With the policy `Local`, each proxy serves the traffic that reaches its node, which preserves client IPs.
+    """
     kind = {"type": "LoadBalancer", "ipFamilyPolicy": "PreferDualStack", "allocateLoadBalancerNodePorts": False}
     return {**kind, "externalTrafficPolicy": policy, "ports": ports}
 

@@ -1,8 +1,8 @@
-"""Makes routes from Ingresses. Pure: the same objects always give the same routes.
+"""Translates Ingresses into proxy routes. Pure: the same objects always give the same routes.
 
 - A host belongs to one namespace, which may share it; see `host_owners.py`.
 - A host and path belong to the oldest Ingress that names them, and so does the certificate for a host. The others get a
-  complaint.
+  warning Event.
 - The most specific host counts first (a name, a wildcard, none), then an exact path, then the longest prefix. Prefixes
   match whole elements of a path. `ImplementationSpecific` is treated as `Prefix`.
 - An Ingress's default backend serves its hosts' other paths, and hosts that no Ingress names.
@@ -48,7 +48,7 @@ class ServiceBackend(Struct, frozen=True):
 
 
 class IngressBackend(Struct, frozen=True):
-    """Without `service` it is a reference to a resource of another kind."""
+    """An Ingress backend. Without `service`, it refers to a resource of another kind."""
 
     service: ServiceBackend | None = None
 
@@ -126,7 +126,7 @@ Lookup = Callable[[str, str, str], RouteBackend]
 
 @dataclass(frozen=True, slots=True)
 class Objects:
-    """What Ingresses refer to, by `namespace/name`."""
+    """Lookups by `namespace/name` for the objects that Ingresses refer to."""
 
     service: Callable[[str], Service | None]
     secret: Callable[[str], Secret | None]
@@ -190,7 +190,10 @@ def _each(routings: Iterable["Routing"], step: Callable[["Routing"], None]) -> N
 
 
 class Routing:
-    """What one Ingress gets: its `document` and `complaints`. `route` takes all Ingresses through each step in turn."""
+    """The translation of one Ingress into proxy configuration (`document`) and warnings (`complaints`).
+
+    `route` runs each step for all Ingresses before the next step.
+    """
 
     def __init__(self, ingress: Ingress, objects: Objects, owners: dict[tuple[str, str, str], "Routing"]) -> None:
         """All share `owners`, which says who has a host, path and kind of path."""
@@ -241,7 +244,11 @@ class Routing:
         return not denial
 
     def read_annotations(self, hosts: set[str], passwords: dict[routes.Users, float]) -> None:
-        """`hosts` are those of all Ingresses. `passwords` collects the namespace's users, with their cost in ms."""
+        """Parses the Ingress's ingress-nginx annotations.
+
+        `hosts` are the hosts of all Ingresses. `passwords` collects the namespace's basic-auth users, with their
+        hashing cost in ms.
+        """
         given, is_nginx = self._ingress.metadata.annotations, class_of(self._ingress) == nginx.CLASS
         self._wishes = nginx.Annotations(self.key, given, is_nginx, self._objects.data, hosts)
         if (users := self._wishes.users) is not None and users not in passwords:
@@ -340,7 +347,7 @@ class Routing:
         return ABSENT
 
     def complete(self, served: Lookup) -> None:
-        """Finds the other applications that annotations name."""
+        """Resolves the backends that annotations name: error pages and external authentication."""
         for host, every in self.rules.items():
             every[:] = [self._complete(host, one, served) for one in every]
             if host[:1] in ("", "*"):

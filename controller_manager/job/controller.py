@@ -1,10 +1,11 @@
 """The Job controller (upstream's pkg/controller/job).
 
-- It reads Jobs and their pods. What ends within a second is judged together: otherwise, of several pods that fail at
-  once, the first would have the others deleted.
+- It reads Jobs and their pods. Pods that finish within a second are evaluated together: otherwise, of several pods that
+  fail at once, the first would have the others deleted.
 - A pod keeps a finalizer until the status has counted it (`tally.py`). Pods whose Job is gone lose it at once.
 - First it is decided whether the Job ends: by failures (`failures.py`), its deadline, its success policy or its
-  completions. Only if it goes on, pods are made or deleted (`pods.py`); after failures, new ones wait longer each time.
+  completions. Only if it goes on, pods are created or deleted (`pods.py`); after failures, new ones wait longer each
+  time.
 - A Job that ends has its active pods deleted, gets FailureTarget or SuccessCriteriaMet, and Failed or Complete when its
   last pod is gone. After that only `ttlSecondsAfterFinished` matters (upstream's pkg/controller/ttlafterfinished).
 """
@@ -35,6 +36,8 @@ TOGETHER_SECONDS = 1.0
 
 
 class JobController(Controller):
+    """Runs each Job's pods to completion and tracks them in its status."""
+
     name = "job"
     max_delay = 60.0  # as in upstream: Jobs often wait for room in a quota, and no watch tells of that
 
@@ -75,26 +78,26 @@ class JobController(Controller):
                 metadata["$deleteFromPrimitiveList/finalizers"] = [FINALIZER]
             else:
                 metadata["finalizers"] = [FINALIZER]
-        tally = Tally(job, pods, now)
+        counts = Tally(job, pods, now)
         backoff = self._backoffs.get(job.metadata.key)
         if backoff is None or backoff.job != job.metadata.uid:  # this one may have the name of a deleted one
             backoff = self._backoffs[job.metadata.key] = Backoff(job.metadata.uid)
-        backoff.note(tally.new_succeeded, tally.new_failed, now)
-        found = ending(tally)
-        lost_index = indexes.text(tally.failed_indexes) != (job.status.failedIndexes or "")
-        may_end = found is not None or (lost_index and job.spec.maxFailedIndexes is not None)
-        if may_end and tally.active and (tally.new_failed or tally.new_succeeded):
+        backoff.note(counts.new_succeeded, counts.new_failed, now)
+        outcome = ending(counts)
+        lost_index = indexes.text(counts.failed_indexes) != (job.status.failedIndexes or "")
+        may_end = outcome is not None or (lost_index and job.spec.maxFailedIndexes is not None)
+        if may_end and counts.active and (counts.new_failed or counts.new_succeeded):
             backoff.decided_at = now if backoff.decided_at is None else backoff.decided_at
             if (wait := backoff.decided_at + TOGETHER_SECONDS - now) > 0:
                 return Plan([claims], wait)
-        if found is None:  # the next pod that ends has a second of its own
+        if outcome is None:  # the next pod that ends has a second of its own
             backoff.decided_at = None
-        wanted = Moves()
-        if found is None and job.metadata.deletionTimestamp is None and not claims:
-            wanted = moves(tally, owner, backoff)
-            if not wanted.remove and not wanted.create:
-                found = completed(tally)
-        status, released = _next_status(tally, found, now)
+        changes = Moves()
+        if outcome is None and job.metadata.deletionTimestamp is None and not claims:
+            changes = moves(counts, owner, backoff)
+            if not changes.remove and not changes.create:
+                outcome = completed(counts)
+        status, released = _next_status(counts, outcome, now)
         batches: list[Sequence[Action]] = [claims]
         if (change := _change(job.status, status)) is not None:
             batches.append([merge_status(job.metadata.path(COLLECTION), change, job.metadata.resourceVersion)])
@@ -103,14 +106,14 @@ class JobController(Controller):
         def deletions(going: Sequence[Pod]) -> list[Action]:
             return [Delete(p.metadata.path("/api/v1/pods"), p.metadata.uid, announce=owner.removes) for p in going]
 
-        if found is not None:
+        if outcome is not None:
             # Deletes pods before it removes their finalizer, so that no pod runs untracked.
-            return Plan([*batches, deletions(tally.active), release(released)], wanted.wait)
+            return Plan([*batches, deletions(counts.active), release(released)], changes.wait)
         path = f"/api/v1/namespaces/{job.metadata.namespace}/pods"
-        new = [Create(path, body, announce=owner.makes) for body in wanted.create]
+        new = [Create(path, body, announce=owner.makes) for body in changes.create]
         # Removes the finalizer first: surplus pods must not count as failed.
-        batches += [release(released), release(wanted.remove), deletions(wanted.remove), new]
-        return Plan(batches, soonest(wanted.wait, deadline(job, now)))
+        batches += [release(released), release(changes.remove), deletions(changes.remove), new]
+        return Plan(batches, soonest(changes.wait, deadline(job, now)))
 
 
 def _left_alone(pod: Pod) -> list[str]:
@@ -125,37 +128,37 @@ def _by_job(pod: Pod) -> list[str]:
     return [f"{pod.metadata.namespace}/{owner.name}"]
 
 
-def _next_status(tally: Tally, found: Condition | None, now: float) -> tuple[JobStatus, list[Pod]]:
-    job, old = tally.job, tally.job.status
-    uncounted, done, released = tally.note(found)
+def _next_status(counts: Tally, outcome: Condition | None, now: float) -> tuple[JobStatus, list[Pod]]:
+    job, old = counts.job, counts.job.status
+    uncounted, done, released = counts.note(outcome)
     marked, start, when = list(old.conditions), old.startTime, timestamps.format(now)
-    if found is None and (job.spec.suspend or old.has("Suspended") is not None):
+    if outcome is None and (job.spec.suspend or old.has("Suspended") is not None):
         word = "Suspended" if job.spec.suspend else "Resumed"
         mark = Condition("Suspended", str(job.spec.suspend), f"Job{word}", f"Job {word.lower()}", lastProbeTime=when)
         marked, start = conditions.set_condition(old.conditions, mark, now), None  # a resumed Job starts anew
     start = start or (None if job.spec.suspend else when)
     completion = None
-    if found is not None:
-        before = old.has(found.type)
+    if outcome is not None:
+        before = old.has(outcome.type)
         if before is None:
-            marked = conditions.set_condition(marked, msgspec.structs.replace(found, lastProbeTime=when), now)
+            marked = conditions.set_condition(marked, msgspec.structs.replace(outcome, lastProbeTime=when), now)
             start = start or when
-        elif not (tally.active or tally.terminating or released or uncounted.succeeded or uncounted.failed):
-            final = "Complete" if found.type == "SuccessCriteriaMet" else "Failed"
-            last = Condition(final, "True", found.reason, found.message, lastProbeTime=when)
+        elif not (counts.active or counts.terminating or released or uncounted.succeeded or uncounted.failed):
+            final = "Complete" if outcome.type == "SuccessCriteriaMet" else "Failed"
+            last = Condition(final, "True", outcome.reason, outcome.message, lastProbeTime=when)
             marked = conditions.set_condition(marked, last, now)
             completion = when if final == "Complete" else None
     # The plan deletes the pods of a finished Job next; until the watch shows that, they count as active.
     status = JobStatus(
-        active=len(tally.active),
-        ready=sum(pod.is_ready for pod in tally.active),
-        terminating=len(tally.terminating),
-        succeeded=len(done) if job.spec.indexed else tally.counted[0],
-        failed=tally.counted[1],
+        active=len(counts.active),
+        ready=sum(pod.is_ready for pod in counts.active),
+        terminating=len(counts.terminating),
+        succeeded=len(done) if job.spec.indexed else counts.counted[0],
+        failed=counts.counted[1],
         startTime=start,
         completionTime=completion,
         completedIndexes=indexes.text(done) if job.spec.indexed else "",
-        failedIndexes=indexes.text(tally.failed_indexes) if job.spec.backoffLimitPerIndex is not None else None,
+        failedIndexes=indexes.text(counts.failed_indexes) if job.spec.backoffLimitPerIndex is not None else None,
         uncountedTerminatedPods=uncounted,
         conditions=marked,
     )
@@ -195,6 +198,8 @@ def _events(owner: OwnerKind, old: JobStatus, new: JobStatus) -> list[Action]:
 
 
 class TtlAfterFinishedController(Controller):
+    """Deletes finished Jobs after their ttlSecondsAfterFinished."""
+
     name = "ttlafterfinished"
 
     def __init__(self, informers: Informers) -> None:

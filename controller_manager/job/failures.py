@@ -1,4 +1,4 @@
-"""When pods finished, what their failures mean for the Job, and how long to wait before the next try."""
+"""Evaluates a Job's pod failures: podFailurePolicy, finish times and retry backoff."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -19,7 +19,10 @@ class PodFailureOutcome:
 
 
 def is_failed(job: Job, pod: Pod) -> bool:
-    """With podReplacementPolicy `Failed`, a pod that is being deleted has not failed yet."""
+    """Returns whether a Job's pod counts as failed.
+
+    With podReplacementPolicy `Failed`, a pod that is being deleted has not failed yet.
+    """
     if pod.status.phase == "Failed":
         return True
     if job.spec.podReplacementPolicy == "Failed" or job.spec.podFailurePolicy is not None:
@@ -28,6 +31,7 @@ def is_failed(job: Job, pod: Pod) -> bool:
 
 
 def judge(policy: FailurePolicy | None, pod: Pod) -> PodFailureOutcome:
+    """Returns the outcome of the first podFailurePolicy rule that matches a failed pod."""
     place = f"{pod.metadata.namespace}/{pod.metadata.name}"
     for number, rule in enumerate((policy.rules if policy else None) or ()):
         if rule.onExitCodes is not None:
@@ -57,7 +61,7 @@ def _by_exit_code(pod: Pod, wanted: ExitCodes) -> tuple[str, int] | None:
 
 
 def finish_time(pod: Pod, now: float) -> float:
-    """The end of the last container; else when the pod ceased to be ready, was due to be deleted, or was created."""
+    """Returns when the pod's last container exited; else when the pod became unready, was deleted, or was created."""
     ends = [s.state.terminated.finishedAt if s.state.terminated else None for s in pod.status.containerStatuses]
     if ends and all(ends):
         return max(timestamps.parse_or(end, now) for end in ends)
@@ -81,7 +85,7 @@ class Backoff:
     decided_at: float | None = None
 
     def note(self, succeeded: Iterable[Pod], failed: Iterable[Pod], now: float) -> None:
-        """Takes what has ended since the last call. A later failure counts, even in the second of a success."""
+        """Records newly finished pods. A failure in a later call counts even within the same second as a success."""
         self.failed |= {pod.metadata.uid: finish_time(pod, now) for pod in failed}
         last = max((finish_time(pod, now) for pod in succeeded), default=0.0)
         self.failed = {uid: at for uid, at in self.failed.items() if at > last}
@@ -91,7 +95,7 @@ class Backoff:
 
 
 def delay(failures: int, last: float, now: float) -> float:
-    """The remaining seconds of 10, 20, 40, … after the last failure."""
+    """Returns the remaining seconds of the exponential backoff (10, 20, 40, …) after the last failure."""
     if failures == 0:
         return 0.0
     whole: float = min(FIRST_DELAY * 2 ** min(failures - 1, 10), MAX_DELAY)

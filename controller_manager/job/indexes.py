@@ -10,7 +10,7 @@ from kinds.batch.indexes import members
 
 
 def text(indexes: Iterable[int]) -> str:
-    """`1,3-5`; as in upstream, two neighbours are no interval."""
+    """Formats completion indexes as in `1,3-5`. As in upstream, two consecutive indexes form no interval."""
     parts: list[list[int]] = []
     for index in sorted(indexes):
         if parts and parts[-1][-1] == index - 1:
@@ -31,7 +31,7 @@ def is_valid(job: Job, pod: Pod) -> bool:
 
 
 def listed(job: Job, text: str | None) -> set[int]:
-    """From the status; leaves out indexes that no longer exist if the Job has become smaller."""
+    """Parses completion indexes from a Job's status, dropping those beyond spec.completions after a scale-down."""
     return {index for index in members(text or "") if index < (job.spec.completions or 0)}
 
 
@@ -48,7 +48,7 @@ def failed(job: Job, pods: Sequence[Pod]) -> set[int]:
 
 
 def last_failures(job: Job, pods: Sequence[Pod], settled: set[int]) -> dict[int, Pod]:
-    """By index, the last failed pod without a successor yet, which will continue its failure count."""
+    """Returns by index the last failed pod that is not replaced yet; its replacement inherits the failure count."""
     latest: dict[int, Pod] = {}
     for pod in pods:
         index = index_of(pod)
@@ -73,7 +73,7 @@ def to_remove(job: Job, active: Sequence[Pod]) -> list[Pod]:
 
 
 def met(policy: SuccessPolicy | None, succeeded: set[int]) -> str:
-    """The message of the first rule that is fulfilled, "" if none is."""
+    """Returns the message for the first satisfied successPolicy rule, or ""."""
     for number, rule in enumerate(policy.rules if policy else ()):
         wanted = members(rule.succeededIndexes) if rule.succeededIndexes is not None else None
         have = succeeded if wanted is None else wanted & succeeded

@@ -28,42 +28,42 @@ class Moves:
     wait: float | None = None
 
 
-def moves(tally: Tally, owner: OwnerKind, backoff: Backoff) -> Moves:
-    """A plan either deletes or creates pods, never both."""
-    job, active = tally.job, tally.active
+def moves(counts: Tally, owner: OwnerKind, backoff: Backoff) -> Moves:
+    """Returns the Job's pods to create or to delete now, never both."""
+    job, active = counts.job, counts.active
     if job.spec.suspend:
         return Moves(remove=active[:BURST])
     if job.spec.completions is None:
-        wanted = len(active) if tally.succeeded > 0 else job.spec.parallelism
+        desired = len(active) if counts.succeeded > 0 else job.spec.parallelism
     else:
-        wanted = max(min(job.spec.completions - tally.succeeded, job.spec.parallelism), 0)
+        desired = max(min(job.spec.completions - counts.succeeded, job.spec.parallelism), 0)
     surplus = indexes.to_remove(job, active) if job.spec.indexed else []
     rest = [pod for pod in active if pod not in surplus]
-    surplus += first_to_go(rest, active, max(len(rest) - wanted, 0), tally.now)
+    surplus += first_to_go(rest, active, max(len(rest) - desired, 0), counts.now)
     if surplus:
         return Moves(remove=surplus[:BURST])
     only_failed = job.spec.podReplacementPolicy == "Failed" or job.spec.podFailurePolicy is not None
-    missing = wanted - len(active) - (len(tally.terminating) if only_failed else 0)
+    missing = desired - len(active) - (len(counts.terminating) if only_failed else 0)
     if missing <= 0:
         return Moves()
-    if job.spec.backoffLimitPerIndex is None and (wait := backoff.remaining(tally.now)) > 0:
+    if job.spec.backoffLimitPerIndex is None and (wait := backoff.remaining(counts.now)) > 0:
         return Moves(wait=wait)
     template = decoded(job.spec.template)  # all pods share it, since hundreds of large copies need gigabytes
     if not job.spec.indexed:
         return Moves(create=[pod_for(job, owner, template, None, None)] * min(missing, BURST))
-    return _by_index(tally, owner, template, min(missing, BURST), only_failed)
+    return _by_index(counts, owner, template, min(missing, BURST), only_failed)
 
 
-def _by_index(tally: Tally, owner: OwnerKind, template: Obj, missing: int, only_failed: bool) -> Moves:
-    job = tally.job
-    present = [*tally.active, *(tally.terminating if only_failed else ())]
-    excluded = tally.succeeded_indexes | tally.failed_indexes
+def _by_index(counts: Tally, owner: OwnerKind, template: Obj, missing: int, only_failed: bool) -> Moves:
+    job = counts.job
+    present = [*counts.active, *(counts.terminating if only_failed else ())]
+    excluded = counts.succeeded_indexes | counts.failed_indexes
     excluded |= {index for pod in present if (index := indexes.index_of(pod)) is not None}
     result = Moves()
     for index in islice((i for i in range(job.spec.completions or 0) if i not in excluded), missing):
-        before = tally.last_failures.get(index)
+        before = counts.last_failures.get(index)
         if before is not None:
-            wait = delay(all_failures_of(before) + 1, finish_time(before, tally.now), tally.now)
+            wait = delay(all_failures_of(before) + 1, finish_time(before, counts.now), counts.now)
             if wait > 0:
                 result.wait = soonest(result.wait, wait)
                 continue
@@ -106,7 +106,7 @@ def _failures(job: Job, before: Pod | None) -> dict[str, str]:
 
 
 def release(pods: Sequence[Pod]) -> list[Patch]:
-    """Removes the finalizer, after which deleted pods disappear."""
+    """Returns patches that remove the job-tracking finalizer from pods, so that deleted pods disappear."""
     held = [pod.metadata for pod in pods if FINALIZER in pod.metadata.finalizers]
     without = {"$deleteFromPrimitiveList/finalizers": [FINALIZER]}
     return [Patch(meta.path("/api/v1/pods"), {"metadata": {"uid": meta.uid, **without}}) for meta in held]

@@ -17,6 +17,8 @@ MAX_UNCOUNTED = 500
 
 
 class Tally:
+    """A Job's active, succeeded and failed pods, including finished pods that its status does not count yet."""
+
     def __init__(self, job: Job, pods: Sequence[Pod], now: float) -> None:
         self.job, self.pods, self.now = job, pods, now
         self.active = [pod for pod in pods if pod.is_active]
@@ -46,7 +48,7 @@ class Tally:
 
     @property
     def succeeded(self) -> int:
-        """Includes pods that are not in the counter yet."""
+        """The number of completions, including pods not yet counted in status.succeeded."""
         if self.job.spec.indexed:
             return len(self.succeeded_indexes)
         return self.counted[0] + len(self.noted.succeeded) + len(self.new_succeeded)
@@ -65,7 +67,7 @@ class Tally:
         return [pod for pod in others if pod.status.phase == "Succeeded" or is_failed(self.job, pod)]
 
     def note(self, ending: Condition | None) -> tuple[Uncounted, set[int], list[Pod]]:
-        """The next uids and indexes for the status, and the pods that may be released afterwards."""
+        """Returns the next uncountedTerminatedPods, the completed indexes, and the pods whose finalizer may then go."""
         succeeded, failed = list(self.noted.succeeded), list(self.noted.failed)
         done = set(self.done)
         released: list[Pod] = []
@@ -87,27 +89,29 @@ class Tally:
         return Uncounted(succeeded, failed), done, released
 
 
-def ending(tally: Tally) -> Condition | None:
-    """The condition with which the Job begins to end before full completion. It never changes once set."""
-    job, status = tally.job, tally.job.status
+def ending(counts: Tally) -> Condition | None:
+    """Returns the FailureTarget or SuccessCriteriaMet condition that ends a Job early, or None. It is
+    final once set.
+    """
+    job, status = counts.job, counts.job.status
     decided = status.has("SuccessCriteriaMet") or status.has("FailureTarget")
     if decided is not None:
         return decided
     if job.spec.podFailurePolicy is not None:
-        for pod in tally.pods:
+        for pod in counts.pods:
             if is_failed(job, pod) and (message := judge(job.spec.podFailurePolicy, pod).message):
                 return Condition("FailureTarget", "True", "PodFailurePolicy", message)
-    if tally.failed > job.spec.backoffLimit or _restarted_too_often(tally):
+    if counts.failed > job.spec.backoffLimit or _restarted_too_often(counts):
         return Condition("FailureTarget", "True", "BackoffLimitExceeded", "Job has reached the specified backoff limit")
-    left = deadline(job, tally.now)
+    left = deadline(job, counts.now)
     if left is not None and left <= 0:
         return Condition("FailureTarget", "True", "DeadlineExceeded", "Job was active longer than specified deadline")
-    return _ending_by_index(tally) if job.spec.indexed else None
+    return _ending_by_index(counts) if job.spec.indexed else None
 
 
-def _ending_by_index(tally: Tally) -> Condition | None:
-    spec = tally.job.spec
-    failed, succeeded = tally.failed_indexes, tally.succeeded_indexes
+def _ending_by_index(counts: Tally) -> Condition | None:
+    spec = counts.job.spec
+    failed, succeeded = counts.failed_indexes, counts.succeeded_indexes
     if spec.backoffLimitPerIndex is not None:
         if spec.maxFailedIndexes is not None and len(failed) > spec.maxFailedIndexes:
             message = "Job has exceeded the specified maximal number of failed indexes"
@@ -119,11 +123,11 @@ def _ending_by_index(tally: Tally) -> Condition | None:
     return None
 
 
-def completed(tally: Tally) -> Condition | None:
-    """Whether all completions are reached and no pod runs."""
-    wanted = tally.job.spec.completions
-    enough = tally.succeeded > 0 if wanted is None else tally.succeeded >= wanted
-    if not enough or tally.active:
+def completed(counts: Tally) -> Condition | None:
+    """Returns a SuccessCriteriaMet condition if all completions are reached and no pod is active, otherwise None."""
+    wanted = counts.job.spec.completions
+    enough = counts.succeeded > 0 if wanted is None else counts.succeeded >= wanted
+    if not enough or counts.active:
         return None
     return Condition("SuccessCriteriaMet", "True", "CompletionsReached", "Reached expected number of succeeded pods")
 
@@ -135,11 +139,11 @@ def deadline(job: Job, now: float) -> float | None:
     return timestamps.parse_or(job.status.startTime, now) + job.spec.activeDeadlineSeconds - now
 
 
-def _restarted_too_often(tally: Tally) -> bool:
+def _restarted_too_often(counts: Tally) -> bool:
     """With restartPolicy OnFailure, containers can fail while their pod continues."""
-    if (decoded(tally.job.spec.template).get("spec") or {}).get("restartPolicy") != "OnFailure":
+    if (decoded(counts.job.spec.template).get("spec") or {}).get("restartPolicy") != "OnFailure":
         return False
-    states = (pod.status for pod in tally.pods if pod.status.phase in ("Running", "Pending"))
+    states = (pod.status for pod in counts.pods if pod.status.phase in ("Running", "Pending"))
     restarts = sum(one.restartCount for its in states for one in (*its.initContainerStatuses, *its.containerStatuses))
-    limit = tally.job.spec.backoffLimit
+    limit = counts.job.spec.backoffLimit
     return restarts > 0 if limit == 0 else restarts >= limit

@@ -2,7 +2,7 @@
 
 Without a pool these are the nodes' own addresses, as in k3s: the Service's ports then lead to the Service on each node.
 A port that something else uses there is never taken. With a pool each Service has an address of its own, and one node
-answers for it.
+announces it.
 """
 
 import hashlib
@@ -23,12 +23,12 @@ MAX_NAMED = 10
 
 @dataclass(frozen=True, slots=True)
 class AddressRequest:
-    """A Service of type LoadBalancer that is ours to serve."""
+    """The ports, IP families and current addresses of a LoadBalancer Service that this controller manages."""
 
     key: str
     ports: tuple[Port, ...]
     present: frozenset[str] = frozenset()  # the addresses in its status
-    home: str = ""  # the node that answers for its address of the pool
+    home: str = ""  # the node that announces its pool address
     requested: str = ""  # spec.loadBalancerIP
     families: tuple[str, ...] = ("IPv4",)
     local_nodes: frozenset[str] | None = None  # nodes with ready endpoints, if only these may serve it
@@ -50,7 +50,10 @@ class Host:
 
 @dataclass(frozen=True, slots=True)
 class AddressAssignment:
-    """`complaint`: why it lacks addresses, or those of some nodes. `waits_for`: what usually comes by itself."""
+    """The addresses assigned to a LoadBalancer Service.
+
+    `complaint` is why some or all are missing. `waits_for` names a precondition that usually resolves itself.
+    """
 
     addresses: tuple[str, ...] = ()
     home: str = ""
@@ -60,7 +63,7 @@ class AddressAssignment:
 
 @dataclass(slots=True)
 class Claims:
-    """Which Service has a port: of one address, or of every node's address."""
+    """The Service that owns each port, on one address or on all nodes."""
 
     at: dict[tuple[str, Port], str] = field(default_factory=dict)
     on_nodes: dict[Port, str] = field(default_factory=dict)
@@ -68,42 +71,46 @@ class Claims:
     given: dict[tuple[str, Port], str] = field(default_factory=dict)
 
     def outside(self, address: str, port: Port, key: str) -> str:
-        """The other Service that has it by a node port or an external address; "" if none."""
+        """Returns the key of another Service that uses the port as a nodePort or on an external IP, or ""."""
         found = self.at.get((address, port)) or self.on_nodes.get(port, "")
         return "" if found == key else found
 
 
-def bounded(wishes: Sequence[AddressRequest]) -> tuple[list[AddressRequest], dict[str, AddressAssignment]]:
-    """The wishes that fit into the limits, and a verdict for each of the others. `wishes` is in order of precedence."""
-    asked: set[Port] = set()
+def bounded(requests: Sequence[AddressRequest]) -> tuple[list[AddressRequest], dict[str, AddressAssignment]]:
+    """Returns the requests that fit within MAX_PORTS, and a rejection for each other. Pass them in order of
+    precedence.
+    """
+    ports: set[Port] = set()
     fitting: list[AddressRequest] = []
-    refused: dict[str, AddressAssignment] = {}
-    for wish in wishes:
-        if len(asked.union(wish.ports)) <= MAX_PORTS:
-            asked.update(wish.ports)
-            fitting.append(wish)
+    rejected: dict[str, AddressAssignment] = {}
+    for request in requests:
+        if len(ports.union(request.ports)) <= MAX_PORTS:
+            ports.update(request.ports)
+            fitting.append(request)
         else:
-            text = f"it has {len(wish.ports)} ports; the nodes have {MAX_PORTS - len(asked)} left of {MAX_PORTS}"
-            refused[wish.key] = AddressAssignment(complaint=f"{text} for load balancers")
-    return fitting, refused
+            text = f"it has {len(request.ports)} ports; the nodes have {MAX_PORTS - len(ports)} left of {MAX_PORTS}"
+            rejected[request.key] = AddressAssignment(complaint=f"{text} for load balancers")
+    return fitting, rejected
 
 
 def on_nodes(wish: AddressRequest, hosts: Sequence[Host], claims: Claims) -> AddressAssignment:
-    """Nodes' own addresses. Ask in order of precedence; `claims` has what other Services use, and grows."""
-    able = [host for host in hosts if host.address and host.family in wish.families]
-    able = [host for host in able if wish.local_nodes is None or host.name in wish.local_nodes]
+    """Assigns node IPs to a Service and records its ports in `claims`. Call it in order of precedence."""
+    eligible = [host for host in hosts if host.address and host.family in wish.families]
+    eligible = [host for host in eligible if wish.local_nodes is None or host.name in wish.local_nodes]
     # If no node is ready, the old addresses are still the best that clients can try.
-    able = [host for host in able if host.is_ready] or [host for host in able if host.address in wish.present]
-    granted, refusals = [], []
-    for host in able:
+    eligible = [host for host in eligible if host.is_ready] or [
+        host for host in eligible if host.address in wish.present
+    ]
+    granted, conflicts = [], []
+    for host in eligible:
         taken = [(port, _holder(wish, host, port, claims)) for port in wish.ports]
         users = [(f"{number}/{protocol.upper()}", who) for (protocol, number), who in taken if who]
-        refusals += [f"port {port} of node {host.name} is used by {who}" for port, who in users]
+        conflicts += [f"port {port} of node {host.name} is used by {who}" for port, who in users]
         if not users and all(host.notes.get(port, QUESTION) != QUESTION for port in wish.ports):
             granted.append(host.address)
     claims.given |= {(address, port): wish.key for address in granted for port in wish.ports}
-    complaint = "; ".join(shortened(list(dict.fromkeys(refusals))))  # a node may have two addresses
-    return AddressAssignment(tuple(sorted(granted)), complaint=complaint, waits_for="" if able else _lack(wish))
+    error = "; ".join(shortened(list(dict.fromkeys(conflicts))))  # a node may have two addresses
+    return AddressAssignment(tuple(sorted(granted)), complaint=error, waits_for="" if eligible else _lack(wish))
 
 
 def shortened(parts: Sequence[str]) -> Sequence[str]:
@@ -124,35 +131,40 @@ def _holder(wish: AddressRequest, host: Host, port: Port, claims: Claims) -> str
 
 
 def from_pool(
-    asked: Sequence[AddressRequest], hosts: Sequence[Host], pool: Pool, used: dict[str, str], named: dict[str, set[str]]
+    requests: Sequence[AddressRequest],
+    hosts: Sequence[Host],
+    pool: Pool,
+    used: dict[str, str],
+    named: dict[str, set[str]],
 ) -> dict[str, AddressAssignment]:
-    """An address of the pool for each Service and each of its families. `used`: addresses that are never free, and who
-    has them. `named`: addresses that Services have in `externalIPs`, and the keys of these. A load balancer that has
-    one keeps it.
+    """Assigns each Service one pool address per IP family.
+
+    `used` maps reserved addresses to their owners. `named` maps `externalIPs` to the keys of their Services; a load
+    balancer that already has such an address keeps it.
     """
-    owners = {address: f"Service {wish.key}" for wish in reversed(asked) for address in wish.present} | used
-    verdicts: dict[str, AddressAssignment] = {}
+    owners = {address: f"Service {request.key}" for request in reversed(requests) for address in request.present} | used
+    assignments: dict[str, AddressAssignment] = {}
     # All Services share one pass through the pool: an address that one has passed over stays in use.
     rest = {family: pool.of_family(family) for family in pool.sizes}
     naming = {key for address, keys in named.items() if address for key in keys}
     nodes = {host.name: host.is_ready for host in hosts}
     ready = [name for name, is_ready in nodes.items() if is_ready]
-    for wish in asked:
-        owner_of = partial(_owner, wish=wish, owners=owners, named=named)
-        families = [family for family in wish.families if family in pool.sizes]
+    for request in requests:
+        owner_of = partial(_owner, wish=request, owners=owners, named=named)
+        families = [family for family in request.families if family in pool.sizes]
         # But one in `externalIPs` is free for the Service that names it.
-        untried = pool.of_family if wish.key in naming else rest.__getitem__
-        chosen = [_choose(wish, family, pool, owner_of, untried(family)) for family in families]
+        untried = pool.of_family if request.key in naming else rest.__getitem__
+        chosen = [_choose(request, family, pool, owner_of, untried(family)) for family in families]
         addresses = tuple(address for address, _ in chosen if address)
-        complaint = next((text for _, text in chosen if text), "")
+        error = next((text for _, text in chosen if text), "")
         if not families:
-            complaint = f"the cluster's pool has no {' or '.join(wish.families)} addresses"
-        elif not complaint and wish.requested and pool.find(wish.requested) not in addresses:
-            complaint = f"spec.loadBalancerIP: {wish.requested} has another family than the Service or the pool"
-        owners |= dict.fromkeys(addresses, f"Service {wish.key}")
-        home = _home(wish, addresses[0], nodes, ready) if addresses else ""
-        verdicts[wish.key] = AddressAssignment(addresses, home, complaint, "" if home or complaint else _lack(wish))
-    return verdicts
+            error = f"the cluster's pool has no {' or '.join(request.families)} addresses"
+        elif not error and request.requested and pool.find(request.requested) not in addresses:
+            error = f"spec.loadBalancerIP: {request.requested} has another family than the Service or the pool"
+        owners |= dict.fromkeys(addresses, f"Service {request.key}")
+        home = _home(request, addresses[0], nodes, ready) if addresses else ""
+        assignments[request.key] = AddressAssignment(addresses, home, error, "" if home or error else _lack(request))
+    return assignments
 
 
 def _owner(address: str, wish: AddressRequest, owners: Mapping[str, str], named: Mapping[str, Set[str]]) -> str:
@@ -177,10 +189,10 @@ def _choose(
 
 
 def _home(wish: AddressRequest, address: str, nodes: Mapping[str, bool], ready: Sequence[str]) -> str:
-    """The node that answers for the address: the present one if it still can, otherwise one chosen by a hash, so that
-    the nodes share the work. `nodes` says of each whether it is among the `ready` ones.
+    """Returns the node that announces the address: the current node if eligible, else one chosen by hash to spread
+    load.
 
-    If no node is ready, the present one may still answer.
+    `nodes` maps names to readiness. If no node is ready, the current node stays, since it may still work.
     """
     if wish.local_nodes is not None:
         nodes = {name: nodes[name] for name in wish.local_nodes if name in nodes}
@@ -190,16 +202,15 @@ def _home(wish: AddressRequest, address: str, nodes: Mapping[str, bool], ready: 
     return ready[int.from_bytes(hashlib.sha256(address.encode()).digest()) % len(ready)] if ready else ""
 
 
-def questions(wishes: Sequence[AddressRequest], host: Host, claims: Claims) -> dict[Port, str | None]:
-    """Changes of the Node's annotations: new questions, and None for annotations that nobody needs any more.
+def questions(requests: Sequence[AddressRequest], host: Host, claims: Claims) -> dict[Port, str | None]:
+    """Returns changes to a Node's host-port annotations: new port requests, and None for obsolete annotations.
 
-    Ports that other Services have are not asked for: otherwise a load balancer with an address could add them to its
-    own, and take them.
+    Ports of other Services are not requested, or a load balancer with an address could add and so take them.
     """
     wanted = {
         port
-        for wish in wishes
-        for port in wish.ports
-        if (host.address, port) in claims.given or not claims.outside(host.address, port, wish.key)
+        for request in requests
+        for port in request.ports
+        if (host.address, port) in claims.given or not claims.outside(host.address, port, request.key)
     }
     return {port: QUESTION if port in wanted else None for port in sorted(wanted ^ host.notes.keys())}

@@ -75,26 +75,26 @@ class LoadBalancerController(Controller):
         ours = self._services.indexed("load balancer", ALL)
         first = sorted(ours, key=lambda s: (not _present(s), s.metadata.creationTimestamp or "", s.metadata.key))
         services = {one.metadata.key: one for one in first}
-        wishes, verdicts = list(self._troubles.each(services, self._wish).values()), dict[str, AddressAssignment]()
+        requests, results = list(self._troubles.each(services, self._wish).values()), dict[str, AddressAssignment]()
         serving = {name: node for name, node in sorted(self._nodes.items()) if _serves(node)}
         found = self._troubles.each(serving, lambda node: [replace(_host(node), address=ip) for ip in node.addresses])
         hosts = [host for of_node in found.values() for host in of_node]
         if self._pool is None:
-            wishes, verdicts = assignment.bounded(wishes)
-            claims = self._claims(first, wishes, hosts)
-            verdicts |= {wish.key: assignment.on_nodes(wish, hosts, claims) for wish in wishes}
+            requests, results = assignment.bounded(requests)
+            claims = self._claims(first, requests, hosts)
+            results |= {request.key: assignment.on_nodes(request, hosts, claims) for request in requests}
         else:
-            verdicts = assignment.from_pool(wishes, hosts, self._pool, *self._used(self._pool))
-            wishes, claims = [], Claims()  # addresses of the pool have all their ports
-        # Services belong to many users: a refusal for one Service or node must not stop the others.
+            results = assignment.from_pool(requests, hosts, self._pool, *self._used(self._pool))
+            requests, claims = [], Claims()  # addresses of the pool have all their ports
+        # Services belong to many users: a rejected write for one Service or node must not stop the others.
         apart: list[Batches] = []
         for _, node in sorted(self._nodes.items()):
-            if changes := assignment.questions(wishes if _serves(node) else [], _host(node), claims):
+            if changes := assignment.questions(requests if _serves(node) else [], _host(node), claims):
                 notes = {host_ports.annotation(port): text for port, text in changes.items()}
                 path = f"/api/v1/nodes/{node.metadata.name}/status"
                 apart.append([[Patch(path, {"metadata": {"annotations": notes}}, MERGE)]])
-        told = {name: (services[name], verdict) for name, verdict in verdicts.items()}
-        apart += self._troubles.each(told, lambda one: self._tell(*one, now)).values()
+        updates = {name: (services[name], result) for name, result in results.items()}
+        apart += self._troubles.each(updates, lambda one: self._tell(*one, now)).values()
         apart += [[[_forget(service)]] for service in self._services.indexed("former", ALL)]
         return Plan(apart=apart, requeue_after=self._troubles.look_again)
 
@@ -115,14 +115,14 @@ class LoadBalancerController(Controller):
                 named.setdefault(pool.find(address), set()).add(service.metadata.key)
         return nodes, named
 
-    def _claims(self, ours: list[Service], wishes: Iterable[AddressRequest], hosts: Iterable[Host]) -> Claims:
+    def _claims(self, ours: list[Service], requests: Iterable[AddressRequest], hosts: Iterable[Host]) -> Claims:
         """What Services have as load balancers, and by their node ports and external addresses."""
         claims = Claims()
         for service in reversed(ours):
             shown = service.status.loadBalancer.ingress
             ports = [(port.protocol.lower(), port.port) for one in shown for port in one.ports or ()]
             claims.given |= {(one.ip, port): service.metadata.key for one in shown for port in ports}
-        for port in {port for wish in wishes for port in wish.ports}:
+        for port in {port for request in requests for port in request.ports}:
             for service in self._services.indexed("outside", f"{port[0]}-{port[1]}"):
                 claims.on_nodes[port] = service.metadata.key
         for host in hosts:
@@ -169,7 +169,7 @@ class LoadBalancerController(Controller):
 
 
 def complaint(service: Service) -> str:
-    """Why the Service has no address, or not those of all nodes; "" if all is well."""
+    """Returns why a LoadBalancer Service lacks some or all addresses, from its status condition, or ""."""
     found = condition(service.status.conditions, READY)
     return found.message if found is not None and found.reason == FAILED else ""
 
@@ -181,7 +181,7 @@ def _is_ours(service: Service) -> bool:
 
 
 def _is_former(service: Service) -> bool:
-    """Whether the Service has changed its type, but still has the complaint about its load balancer in its status."""
+    """Returns whether a Service is no longer a LoadBalancer but still has this controller's condition."""
     is_there = service.metadata.deletionTimestamp is None
     return service.spec.type != "LoadBalancer" and is_there and condition(service.status.conditions, READY) is not None
 
@@ -205,7 +205,7 @@ def _present(service: Service) -> frozenset[str]:
 
 
 def _local_nodes(slices: Iterable[EndpointSlice]) -> set[str]:
-    """Those with ready endpoints; if there are none, those whose endpoints still answer, as kube_proxy chooses."""
+    """Returns the nodes with ready endpoints, or else with serving terminating endpoints, as kube-proxy chooses."""
     found = [(one.nodeName, one.conditions) for piece in slices for one in piece.endpoints or () if one.nodeName]
     ready = {node for node, state in found if state.ready is not False}
     return ready or {node for node, state in found if state.serving and state.terminating}

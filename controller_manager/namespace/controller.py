@@ -30,7 +30,7 @@ STALE = "Discovery failed for some groups, {} failing: unable to retrieve the co
 
 @dataclass(slots=True)
 class Remains:
-    """What is left after one pass, for the conditions."""
+    """The objects, finalizers and errors left in a terminating namespace after one deletion pass."""
 
     counts: dict[str, int] = field(default_factory=dict)  # "pods." -> how many
     finalizers: dict[str, int] = field(default_factory=dict)
@@ -48,6 +48,8 @@ class Remains:
 
 
 class NamespaceController(Syncer):
+    """Deletes the contents of terminating namespaces, then finalizes them."""
+
     name = "namespace"
 
     def __init__(self, informers: Informers, client: RestClient) -> None:
@@ -58,7 +60,7 @@ class NamespaceController(Syncer):
     def watch(self, enqueue: Callable[[str], None]) -> None:
         def shown(one: Namespace) -> tuple[object, ...]:
             # Not the words of failures: they may differ each time, and then each round would bring the next at once.
-            left = [told.message for told in one.status.conditions if not told.type.endswith("Failure")]
+            left = [condition.message for condition in one.status.conditions if not condition.type.endswith("Failure")]
             return one.metadata.uid, one.metadata.deletionTimestamp, one.spec, left
 
         self._namespaces.add_key_handler(enqueue, shown=shown)
@@ -144,8 +146,8 @@ class NamespaceController(Syncer):
                     remains.finalizers[finalizer] = remains.finalizers.get(finalizer, 0) + 1
 
     async def _list(self, key: str, resource: Resource) -> list[Meta]:
-        answer = await self._client.get_bytes(resource.path(key), accept=METADATA_LIST)
-        return [one.metadata for one in msgspec.json.decode(answer, type=Listed[AnyObject]).items or ()]
+        response = await self._client.get_bytes(resource.path(key), accept=METADATA_LIST)
+        return [one.metadata for one in msgspec.json.decode(response, type=Listed[AnyObject]).items or ()]
 
     async def _delete(self, key: str, resource: Resource, items: list[Meta]) -> None:
         options = {"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": "Background"}

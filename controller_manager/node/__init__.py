@@ -1,1 +1,1 @@
-"""Nodes: assigns pod ranges, tracks their health, and evicts pods from them."""
+"""The node controllers: pod CIDR allocation, node health monitoring and pod eviction."""

@@ -1,12 +1,12 @@
 """Deletes pods because of NoExecute taints that they do not tolerate: those of their nodes and of devices that they use
 (upstream's pkg/controller/tainteviction and pkg/controller/devicetainteviction).
 
-A taint that no toleration matches ends a pod at once, also a finished one. Otherwise the smallest `tolerationSeconds`
-counts, from the time when pod and taint are first seen together; `timeAdded` does not matter. That appointment stays as
-it is until the pod tolerates all taints for ever, or they are gone: then an event says that it is cancelled.
+A taint that no toleration matches evicts a pod at once, also a finished one. Otherwise the smallest `tolerationSeconds`
+counts, from the time when pod and taint are first seen together; `timeAdded` does not matter. That deadline stays as it
+is until the pod tolerates all taints for ever, or they are gone: then an event says that it is cancelled.
 
 A device's taint comes from its driver, in a ResourceSlice, or from a DeviceTaintRule (KEP-5055). The status of a rule
-says how many pods have to go because of it; with the effect None, how many would.
+says how many pods are evicted because of it; with the effect None, how many would.
 """
 
 from collections import Counter
@@ -27,7 +27,7 @@ from kubeclient.views import disruption
 
 
 def stays_for(pod: Pod, taints: Sequence[Taint]) -> float | None:
-    """For how many seconds the pod tolerates the taints; None: for ever."""
+    """Returns how many seconds the pod tolerates the taints, or None for forever."""
     limits: list[float] = []
     for taint in taints:
         first = next((t for t in pod.spec.tolerations if tolerates(t, taint)), None)
@@ -39,7 +39,7 @@ def stays_for(pod: Pod, taints: Sequence[Taint]) -> float | None:
 
 
 class Evictor(Controller):
-    """Ends pods at an appointed time. A subclass says when."""
+    """The base of the taint eviction controllers: deletes a pod at the deadline that a subclass computes."""
 
     #: The reason of its events, and what the condition of pods that go says.
     event = "TaintManagerEviction"
@@ -234,11 +234,11 @@ class DeviceTaintEvictionController(Evictor):
         if gone:
             message = f"{message} {_some(gone, 'pod')} evicted since starting the controller.".lstrip()
         status = "True" if reason == "PodsPendingEviction" else "False"
-        told = {"status": status, "reason": reason, "message": message, "observedGeneration": meta.generation}
+        fields = {"status": status, "reason": reason, "message": message, "observedGeneration": meta.generation}
         again = REST_SECONDS if pending and effect == "NoExecute" else None
-        if told.items() <= before.items():
+        if fields.items() <= before.items():
             return Plan(requeue_after=again)
-        condition = {"type": IN_PROGRESS, **told, "lastTransitionTime": timestamps.format(now)}
+        condition = {"type": IN_PROGRESS, **fields, "lastTransitionTime": timestamps.format(now)}
         body = {"metadata": {"uid": meta.uid}, "status": {"conditions": [condition]}}
         return Plan([[Patch(f"{devices.TAINT_RULES}/{meta.name}/status", body)]], again)
 

@@ -1,5 +1,7 @@
-"""Assigns each node podCIDRs, the lowest part of each range of --cluster-cidr that neither a node nor Services have
-(upstream's pkg/controller/nodeipam)."""
+"""Assigns each node podCIDRs: the lowest subnet of each --cluster-cidr that neither nodes nor Services use.
+
+Upstream: pkg/controller/nodeipam.
+"""
 
 import ipaddress
 from collections.abc import Iterator, Mapping, Sequence

@@ -1,5 +1,5 @@
-"""The node lifecycle controller: silent nodes become Unknown and their pods unready, and conditions give taints
-(upstream's pkg/controller/nodelifecycle).
+"""The node lifecycle controller: marks nodes without heartbeats Unknown and their pods unready, and taints nodes by
+condition (upstream's pkg/controller/nodelifecycle).
 
 A node is alive while this process sees changes of its Lease or of Ready's heartbeat: other hosts' clocks do not matter.
 Taints that evict pods come at the rate of the node's zone (`zones.py`), and not while no zone has a node that reports.
@@ -185,8 +185,8 @@ class NodeLifecycleController(Controller):
             change = {"type": "Ready", "status": "False", "lastTransitionTime": timestamps.format(now)}
             path = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}/status"
             body = {"metadata": {"uid": pod.metadata.uid}, "status": {"conditions": [change]}}
-            told = Event(reference_to("v1", "Pod", pod.metadata), "Warning", "NodeNotReady", "Node is not ready")
-            marks.append([[Patch(path, body, STRATEGIC)], [told]])
+            event = Event(reference_to("v1", "Pod", pod.metadata), "Warning", "NodeNotReady", "Node is not ready")
+            marks.append([[Patch(path, body, STRATEGIC)], [event]])
         return marks
 
 
@@ -209,7 +209,7 @@ WATCHED = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
 
 @dataclass(slots=True)
 class Heard:
-    """The last sign of life of one node."""
+    """The last observed heartbeat of a node."""
 
     renewed: str | None
     status: tuple[str | None, ...]  # the heartbeat of Ready; empty without that condition
@@ -236,8 +236,8 @@ def status_when_silent(node: Node, now: float) -> dict[str, Any]:
 def wanted_taints(node: Node, now: float) -> list[Taint]:
     """All taints for the node: its other taints, and those that follow from its conditions."""
     known = {c.type: c.status for c in node.status.conditions}
-    trouble = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(known.get("Ready", ""))
-    effects = [(trouble, "NoSchedule"), (trouble, "NoExecute")] if trouble else []
+    taint_key = {"False": NOT_READY, "Unknown": UNREACHABLE}.get(known.get("Ready", ""))
+    effects = [(taint_key, "NoSchedule"), (taint_key, "NoExecute")] if taint_key else []
     if "Ready" not in known:  # nothing says that evictions should begin, or end
         effects += [(t.key, t.effect) for t in node.spec.taints if drives_away(t)]
     effects += [(key, "NoSchedule") for kind, key in CONDITION_TAINTS.items() if known.get(kind) == "True"]
@@ -250,5 +250,5 @@ def wanted_taints(node: Node, now: float) -> list[Taint]:
 
 
 def drives_away(taint: Taint) -> bool:
-    """Whether the taint says that the node is not ready, and evicts pods."""
+    """Returns whether this is the not-ready or unreachable taint with the effect NoExecute."""
     return taint.effect == "NoExecute" and taint.key in (NOT_READY, UNREACHABLE)

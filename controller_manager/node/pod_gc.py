@@ -36,7 +36,7 @@ class PodGcController(Controller):
         self._missing_since: dict[str, float] = {}
 
     def watch(self, enqueue: Callable[[str], None]) -> None:
-        """Keys are node names, and "" for finished pods and those without a node."""
+        """Registers event handlers. Queue keys are node names, and "" for terminal and unscheduled pods."""
 
         def on_pod(old: Pod | None, new: Pod | None) -> None:
             if new is None:
@@ -61,7 +61,7 @@ class PodGcController(Controller):
         self._nodes.add_handler(on_node)
 
     async def prepare(self, key: str) -> None:
-        """The watch of nodes may have been silent for longer than that of pods: the apiserver must say it, too."""
+        """Confirms with the apiserver that a node is gone, since the node informer may lag behind the pod informer."""
         if key in self._missing_since and await self._client.find(f"/api/v1/nodes/{key}") is not None:
             self._missing_since.pop(key, None)  # the watch may have shown the node meanwhile
 

@@ -15,7 +15,7 @@ EXCLUDED = "node.kubernetes.io/exclude-disruption"
 
 @dataclass(frozen=True, slots=True)
 class Rates:
-    """Nodes per second."""
+    """The node eviction rates, in nodes per second, and the zone thresholds that select between them."""
 
     normal: float = 0.1
     #: For a large zone with many nodes that are not ready; in a small zone eviction stops.
@@ -42,6 +42,8 @@ def zone_of(labels: dict[str, str]) -> str:
 
 
 class Evictions:
+    """Rate-limits evictions from unready nodes, by zone."""
+
     def __init__(self, rates: Rates) -> None:
         self._rates = rates
         self._zones: dict[str, _Zone] = {}
@@ -50,7 +52,7 @@ class Evictions:
         self.suspended = False
 
     def observe(self, node: str, labels: dict[str, str], ready: bool, now: float) -> Iterable[str]:
-        """Returns the nodes to check again, because their limits have changed."""
+        """Records a node's zone and readiness. Returns the nodes to requeue because their rate limit changed."""
         name = zone_of(labels)
         moved = self.forget(node, now) if self._where.get(node, name) != name else ()
         zone = self._zones.setdefault(name, _Zone(rate=self._rates.normal))
@@ -64,7 +66,7 @@ class Evictions:
         return [*moved, *self._judge(zone, now)]
 
     def forget(self, node: str, now: float) -> Iterable[str]:
-        """The node is gone."""
+        """Removes a deleted node. Returns the nodes to requeue."""
         zone = self._zones.get(self._where.pop(node, ""))
         if zone is None:
             return ()

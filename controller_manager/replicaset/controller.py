@@ -2,10 +2,9 @@
 pkg/controller/replicaset).
 
 - Pods that match and have no controller are adopted, others released. Nothing else happens until the watch shows that.
-- Pods that are missing are made, surplus ones deleted: first those that would be missed least (`first_to_go`).
-- What the apiserver refuses stands in the condition ReplicaFailure, with the words of the first refusal: later ones
-  name other pods. The status is written only if it has changed. It waits for the next pod to be ready for
-  minReadySeconds.
+- Pods that are missing are created, surplus ones deleted: first those that would be missed least (`first_to_go`).
+- Rejected writes appear in the condition ReplicaFailure, with the message of the first error: later ones name other
+  pods. The status is written only if it has changed. It waits for the next pod to be ready for minReadySeconds.
 - A set that is being deleted only keeps its status.
 """
 
@@ -44,6 +43,8 @@ REPLICATION_CONTROLLERS = ReplicaKind(
 
 
 class ReplicaSetController(Controller):
+    """Keeps the desired number of pods for ReplicaSets or ReplicationControllers."""
+
     def __init__(self, informers: Informers, kind: ReplicaKind = REPLICA_SETS) -> None:
         self.name = kind.kind.lower()
         self._kind = kind
@@ -62,20 +63,20 @@ class ReplicaSetController(Controller):
             self._failures[key] = str(error)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        found = self._sets.get(key)
-        if found is None:
+        replica_set = self._sets.get(key)
+        if replica_set is None:
             self._failures.pop(key, None)
             return NOTHING
-        owner = OwnerKind(self._kind.api_version, self._kind.kind, found.metadata)
-        candidates = [pod for pod in nearby(self._pods, found.metadata) if not pod.is_terminal]
-        owned, claims = claim(owner, selector_of(found), candidates, "/api/v1/pods")
+        owner = OwnerKind(self._kind.api_version, self._kind.kind, replica_set.metadata)
+        candidates = [pod for pod in nearby(self._pods, replica_set.metadata) if not pod.is_terminal]
+        owned, claims = claim(owner, selector_of(replica_set), candidates, "/api/v1/pods")
         active = [pod for pod in owned if pod.metadata.deletionTimestamp is None]
-        is_settled = found.metadata.deletionTimestamp is None and not claims
-        moves = self._moves(found, owner, active, now) if is_settled else []
+        is_settled = replica_set.metadata.deletionTimestamp is None and not claims
+        moves = self._moves(replica_set, owner, active, now) if is_settled else []
         if not moves:
             self._failures.pop(key, None)
-        status = self._status(found, owned, active, self._failures.get(key, ""), now)
-        return Plan([claims, status, moves], views.next_available(active, found.spec.minReadySeconds, now))
+        status = self._status(replica_set, owned, active, self._failures.get(key, ""), now)
+        return Plan([claims, status, moves], views.next_available(active, replica_set.spec.minReadySeconds, now))
 
     def _moves(self, found: Any, owner: OwnerKind, active: list[Pod], now: float) -> list[Action]:
         path = f"/api/v1/namespaces/{found.metadata.namespace}/pods"
@@ -93,15 +94,15 @@ class ReplicaSetController(Controller):
         siblings = self._sets.indexed("controller", *by_controller(found)) if found.metadata.controller else [found]
         return [pod for one in siblings for pod in controlled(self._pods, one.metadata)]
 
-    def _status(self, found: Any, owned: list[Pod], active: list[Pod], failure: str, now: float) -> list[Action]:
-        labels = (views.decoded(found.spec.template).get("metadata") or {}).get("labels") or {}
-        marked = found.status.conditions
+    def _status(self, replica_set: Any, owned: list[Pod], active: list[Pod], failure: str, now: float) -> list[Action]:
+        labels = (views.decoded(replica_set.spec.template).get("metadata") or {}).get("labels") or {}
+        marked = replica_set.status.conditions
         if not failure:
             marked = conditions.without(marked, "ReplicaFailure")
         elif condition(marked, "ReplicaFailure") is None:
-            # Later refusals name other pods, and a write wakes this controller.
+            # Later errors name other pods, and each status write would trigger another sync.
             reason, text = "FailedCreate", failure
-            if len(active) > found.spec.replicas:
+            if len(active) > replica_set.spec.replicas:
                 reason, text = "FailedDelete", f"unable to delete pods: {failure}"
             problem = views.Condition("ReplicaFailure", "True", reason, text)
             marked = conditions.set_condition(marked, problem, now)
@@ -109,12 +110,12 @@ class ReplicaSetController(Controller):
             replicas=len(active),
             fullyLabeledReplicas=sum(labels.items() <= pod.metadata.labels.items() for pod in active),
             readyReplicas=sum(pod.is_ready for pod in active),
-            availableReplicas=sum(views.is_available(pod, found.spec.minReadySeconds, now) for pod in active),
+            availableReplicas=sum(views.is_available(pod, replica_set.spec.minReadySeconds, now) for pod in active),
             terminatingReplicas=len(owned) - len(active) if self._kind is REPLICA_SETS else None,
-            observedGeneration=found.metadata.generation,
+            observedGeneration=replica_set.metadata.generation,
             conditions=marked,
         )
-        return conditions.status_change(found, self._kind.collection, new)
+        return conditions.status_change(replica_set, self._kind.collection, new)
 
 
 def selector_of(found: Any) -> LabelSelector:
@@ -127,8 +128,10 @@ _PHASES = {"Pending": 0, "Unknown": 1, "Running": 2}
 
 
 def first_to_go(pods: Sequence[Pod], related: Sequence[Pod], count: int, now: float) -> list[Pod]:
-    """The least useful pods, in the documented order: unassigned, pending, not ready, lower deletion cost, more pods on
-    the same node, ready for a shorter time, more restarts, younger.
+    """Returns the `count` pods to delete on scale-down.
+
+    The order is the documented one: unassigned, pending, not ready, lower deletion cost, more pods on the same node,
+    ready for a shorter time, more restarts, younger.
 
     `related` are all pods of the same top-level owner, so that the number per node counts a whole Deployment. Times
     that differ less than twofold count as equal: otherwise a new zone or node would always lose its pods first

@@ -1,8 +1,7 @@
-"""Answers `/apis/metrics.k8s.io`: reads the lists of nodes and pods from the apiserver, and their usage from
-the kubelets.
+"""Serves `/apis/metrics.k8s.io`: lists nodes and pods from the apiserver and scrapes their usage from the kubelets.
 
-An APIService makes the apiserver forward these requests to this port. Every controller manager can answer, leader or
-not, since only the last readings are stored.
+An APIService makes the apiserver forward these requests to this port. Every controller manager can respond, leader or
+not, since only the last samples are stored.
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -38,7 +37,7 @@ Uses = Callable[[Mapping[str, str]], Awaitable[dict[str, NodeUse]]]
 
 
 class ResourceMetricsApi:
-    """One `serving.health.Api`."""
+    """The request handler for metrics.k8s.io, a `serving.health.Api`."""
 
     #: Also covers paths that do not exist, so that frequent requests for them do not import the service's other pages.
     prefixes: tuple[str, ...] = ("/apis", "/openapi/")
@@ -56,7 +55,7 @@ class ResourceMetricsApi:
         return ResourceAttributes(verb, plural, "", name, GROUP, version, namespace)
 
     async def answer(self, method: str, path: str, query: Mapping[str, str], accept: str) -> Obj:
-        """Raises StatusError."""
+        """Returns the response body for a metrics, discovery or OpenAPI request. Raises StatusError."""
         for version in VERSIONS:
             if path.strip("/") == f"apis/{GROUP}/{version}":
                 return documents.discovery(version)

@@ -29,7 +29,7 @@ def node_metrics(name: str, labels: Mapping[str, str], use: Use) -> Obj:
 
 
 def pod_metrics(namespace: str, name: str, labels: Mapping[str, str], containers: Mapping[str, Use]) -> Obj:
-    """The pod's time is that of the container which was measured first."""
+    """Builds a PodMetrics object, with the timestamp of the earliest container sample."""
     first = min(containers.values(), key=lambda use: use.at)
     head = _head({"name": name, "namespace": namespace}, labels, first)
     return {**head, "containers": [{"name": n, "usage": _usage(u.cpu, u.memory)} for n, u in containers.items()]}
@@ -48,7 +48,7 @@ def _usage(cpu: float, memory: int) -> Obj:
 
 
 def table(items: Sequence[Obj]) -> Obj:
-    """What `kubectl get` prints."""
+    """Builds the Table that `kubectl get` prints for node or pod metrics."""
     columns = [
         {"name": name, "type": "string", "format": "name" if name == "Name" else "", "description": "", "priority": 0}
         for name in ("Name", "cpu", "memory", "Window")

@@ -25,7 +25,7 @@ _MEMORY = ("node_memory_working_set_bytes", "container_memory_working_set_bytes"
 
 @dataclass(slots=True)
 class Point:
-    """`at` and `started` in seconds by the node's clock, `cpu` in seconds of one core since the start."""
+    """A CPU and memory sample. `at` and `started` are seconds by the node's clock; `cpu` is cumulative core-seconds."""
 
     at: float = 0.0
     cpu: float | None = None
@@ -42,7 +42,9 @@ class Reading:
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """`cpu` in cores, on average over the `window` seconds that end `at`; `memory` in bytes at that time."""
+    """Resource usage: `cpu` in cores, averaged over the `window` seconds that end `at`; `memory` in bytes
+    at that time.
+    """
 
     at: float
     window: float
@@ -51,7 +53,9 @@ class Use:
 
 
 def read(text: str, now: float) -> Reading:
-    """`now`: the time of values without one. Raises ValueError if the text is not in Prometheus' format."""
+    """Parses a kubelet's /metrics/resource. `now` is the default timestamp. Raises ValueError for invalid Prometheus
+    text.
+    """
     # Imported here, since it brings a web server with it, which a cluster without nodes need not keep in memory.
     from prometheus_client.parser import text_string_to_metric_families
 
@@ -77,7 +81,7 @@ def read(text: str, now: float) -> Reading:
 
 
 def used(before: Point | None, now: Point) -> Use | None:
-    """None if the two points give no rate: they are equal, a counter was reset, or a value is missing."""
+    """Returns the usage between two samples, or None if they are equal, a counter was reset, or a value is missing."""
     if now.cpu is None or not now.memory:  # a finished container keeps its CPU time, but has no memory
         return None
     if before is None or before.cpu is None or before.started != now.started:
@@ -92,7 +96,7 @@ def used(before: Point | None, now: Point) -> Use | None:
 
 
 def used_by_pods(before: Reading, now: Reading) -> dict[tuple[str, str], dict[str, Use]]:
-    """By container. Pods without data of one of their containers are left out, since the rest would be too low."""
+    """Returns usage by pod and container. Omits pods that lack data for a container, as their sum would be too low."""
     found = {}
     for pod, containers in now.pods.items():
         earlier: Mapping[str, Point] = before.pods.get(pod, {})
@@ -118,11 +122,11 @@ AT_ONCE = 32
 
 
 class NoAnswer(Exception):
-    """The text says what the kubelet answered instead."""
+    """A request to a kubelet failed or timed out."""
 
 
 class KubeletConnections:
-    """GETs from kubelets, with the credentials of `config` and its `ca` as their authority."""
+    """An HTTP client for kubelets, with the credentials and CA bundle of `config`."""
 
     def __init__(self, config: KubeConfig, clock: Clock) -> None:
         self._config = config
@@ -132,7 +136,7 @@ class KubeletConnections:
         self._servers: dict[str, Connections] = {}
 
     async def get(self, server: str, path: str) -> str:
-        """`server` is a URL. Raises NoAnswer."""
+        """Returns the response body for `path` from the kubelet at the URL `server`. Raises `NoAnswer`."""
         if self._tls is None:
             self._tls = self._config.ssl_context()
         connections = self._servers.get(server)
@@ -177,13 +181,15 @@ class _Kubelet:
 
 @dataclass(frozen=True, slots=True)
 class NodeUse:
-    """`node` is None where its kubelet says nothing about it yet."""
+    """The resource usage of a node and its pods. `node` is None until its kubelet reports it."""
 
     node: Use | None
     pods: Mapping[tuple[str, str], Mapping[str, Use]]
 
 
 class Kubelets:
+    """Scrapes kubelets on demand and caches their last two samples."""
+
     def __init__(self, connections: KubeletConnections, clock: Clock) -> None:
         self._connections = connections
         self._clock = clock
@@ -191,7 +197,9 @@ class Kubelets:
         self._slots = asyncio.Semaphore(AT_ONCE)
 
     async def uses(self, servers: Mapping[str, str]) -> dict[str, NodeUse]:
-        """The usage of each node in `servers` (kubelets' URLs by node name). Nodes that do not answer are left out."""
+        """Returns the usage of each node in `servers` (kubelet URLs by node name), omitting nodes that do
+        not respond.
+        """
         now = self._clock.monotonic()
         for name, one in list(self._known.items()):
             if now - max(one.read, one.good_until) > LONGEST_WINDOW and not one.turn.locked():
@@ -213,10 +221,10 @@ class Kubelets:
                 if one.last is None or self._clock.monotonic() - one.read > LONGEST_WINDOW:
                     one.before, one.last = Reading(), await self._ask(one)
                     await self._clock.sleep(FIRST_GAP)
-                found = await self._ask(one)
-                window = found.node.at - one.last.node.at
+                result = await self._ask(one)
+                window = result.node.at - one.last.node.at
                 if window:  # some kubelets measure every ten seconds only; negative after a node's clock was set back
-                    one.before, one.last = one.last, found
+                    one.before, one.last = one.last, result
                 one.good_until = one.read + min(FRESH_SECONDS, max(window, FIRST_GAP))
             except (NoAnswer, ValueError) as error:
                 log.info("no metrics of node %s: %s", name, error)

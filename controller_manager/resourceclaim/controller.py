@@ -1,8 +1,7 @@
-"""Creates the ResourceClaims that pods have templates for, and takes claims from pods that have ended (upstream's
-pkg/controller/resourceclaim).
+"""Creates ResourceClaims from pods' templates, and releases the claims of terminated pods.
 
-The scheduler gives devices to a claim and notes the pod as its user. When the last user has ended, the claim loses its
-devices here, and a claim that was created for a pod is deleted.
+The scheduler allocates a claim and adds the pod to reservedFor. When the last consumer has terminated, this controller
+deallocates the claim, and deletes it if it was generated for the pod. Upstream: pkg/controller/resourceclaim.
 """
 
 from collections import deque
@@ -86,15 +85,15 @@ class ResourceClaimController(Controller):
     def _serve(self, pod: Pod) -> Plan:
         actions: list[Action] = []
         created: list[dict[str, Any]] = []
-        for wanted in pod.spec.resourceClaims:
-            if wanted.resourceClaimTemplateName is None or self._has(pod, wanted):
+        for pod_claim in pod.spec.resourceClaims:
+            if pod_claim.resourceClaimTemplateName is None or self._has(pod, pod_claim):
                 continue
             own = [claim.metadata for claim in self._claims.indexed("owner", pod.metadata.uid)]
-            made = [meta for meta in own if meta.annotations.get(devices.POD_CLAIM) == wanted.name]
-            if made:
-                created.append({"name": wanted.name, "resourceClaimName": made[0].name})
+            existing = [meta for meta in own if meta.annotations.get(devices.POD_CLAIM) == pod_claim.name]
+            if existing:
+                created.append({"name": pod_claim.name, "resourceClaimName": existing[0].name})
             else:
-                actions.append(self._creation(pod, wanted, wanted.resourceClaimTemplateName))
+                actions.append(self._creation(pod, pod_claim, pod_claim.resourceClaimTemplateName))
         if created:
             path = f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}/status"
             body = {"metadata": {"uid": pod.metadata.uid}, "status": {"resourceClaimStatuses": created}}
@@ -125,9 +124,9 @@ class ResourceClaimController(Controller):
         whole = {**own, "labels": meta.get("labels") or {}, "annotations": notes, "ownerReferences": [reference]}
         kind = {"apiVersion": "resource.k8s.io/v1", "kind": "ResourceClaim"}
         body = {**kind, "metadata": whole, "spec": template.spec.spec}
-        refused = "FailedResourceClaimCreation", f"PodResourceClaim {wanted.name}: create ResourceClaim: {{error}}"
+        failure = "FailedResourceClaimCreation", f"PodResourceClaim {wanted.name}: create ResourceClaim: {{error}}"
         path = f"/apis/resource.k8s.io/v1/namespaces/{pod.metadata.namespace}/resourceclaims"
-        return Create(path, body, announce=Announce(owner.event_reference(), failed=refused))
+        return Create(path, body, announce=Announce(owner.event_reference(), failed=failure))
 
     def _reservations(self, pod: Pod) -> list[Action]:
         """For pods that came to their node without the scheduler."""
@@ -189,7 +188,7 @@ def _is_done(pod: Pod) -> bool:
 
 
 def claim_keys(pod: Pod) -> list[str]:
-    """Keys of the pod's claims, as far as they exist."""
+    """Returns the keys of the pod's ResourceClaims, omitting claims not yet generated."""
     known = {one.name: one.resourceClaimName for one in pod.status.resourceClaimStatuses}
     names = [one.resourceClaimName or known.get(one.name) for one in pod.spec.resourceClaims]
     if (extended := pod.status.extendedResourceClaimStatus) is not None:

@@ -50,6 +50,8 @@ PATIENCE_SECONDS = 10.0
 
 
 class TokensController(Controller):
+    """Populates service-account-token Secrets, and deletes them with their ServiceAccount."""
+
     name = "serviceaccount-token"
 
     def __init__(
@@ -79,7 +81,7 @@ class TokensController(Controller):
                 self._gone.setdefault(key, set()).add(old.metadata.name)
 
     async def prepare(self, key: str) -> None:
-        """Before a token goes, the apiserver is asked for its account: the watch may be late."""
+        """Looks up the ServiceAccount in the apiserver before a token is deleted, since the informer may lag."""
         self._unseen.discard(key)
         account = self._accounts.get(key)
         if not all(_belongs(secret, account) for secret in self._secrets.indexed("account", key)):

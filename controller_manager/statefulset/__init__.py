@@ -1,1 +1,1 @@
-"""StatefulSets: numbered pods that keep their name, their claims and their order."""
+"""StatefulSets: pods with stable ordinals, names and PVCs, managed in order."""

@@ -58,34 +58,36 @@ class StatefulSetController(Controller):
         self._claims.add_handler(on_claim)
 
     def reconcile(self, key: str, now: float) -> Plan:
-        found = self._sets.get(key)
-        if found is None or found.spec.selector.is_empty:
+        statefulset = self._sets.get(key)
+        if statefulset is None or statefulset.spec.selector.is_empty:
             return NOTHING
-        owner = OwnerKind("apps/v1", "StatefulSet", found.metadata)
-        selector = found.spec.selector
-        candidates = [p for p in nearby(self._pods, found.metadata) if identity.ordinal(found, p.metadata) is not None]
+        owner = OwnerKind("apps/v1", "StatefulSet", statefulset.metadata)
+        selector = statefulset.spec.selector
+        candidates = [
+            p for p in nearby(self._pods, statefulset.metadata) if identity.ordinal(statefulset, p.metadata) is not None
+        ]
         pods, pod_claims = claim(owner, selector, candidates, "/api/v1/pods")
-        revisions, claims = claim(owner, selector, nearby(self._revisions, found.metadata), history.COLLECTION)
+        revisions, claims = claim(owner, selector, nearby(self._revisions, statefulset.metadata), history.COLLECTION)
         if claims:  # one of them may be the present revision
             return Plan([[*pod_claims, *claims]])
-        collisions = found.status.collisionCount
-        past = history.record(owner, found.spec.template, revisions, self._revisions, collisions, HASH_LABEL)
+        collisions = statefulset.status.collisionCount
+        past = history.record(owner, statefulset.spec.template, revisions, self._revisions, collisions, HASH_LABEL)
         known = {revision.metadata.name: revision for revision in revisions}
-        current = found.status.currentRevision if found.status.currentRevision in known else past.name
-        view = StatefulRollout(found, current, past.name, now)
+        current = statefulset.status.currentRevision if statefulset.status.currentRevision in known else past.name
+        view = StatefulRollout(statefulset, current, past.name, now)
         shown = status(view, pods, past.collisions)
-        change = conditions.status_change(found, COLLECTION, shown)
-        if found.metadata.deletionTimestamp is not None:
+        change = conditions.status_change(statefulset, COLLECTION, shown)
+        if statefulset.metadata.deletionTimestamp is not None:
             return Plan([pod_claims, change])
         # Adopted pods count only when the watch shows the adoption.
-        wanted = Moves() if pod_claims else moves(view, pods)
-        work = self._work(found, owner, wanted)
-        new = self._creations(view, owner, wanted, known.get(current), shown.currentReplicas)
+        changes = Moves() if pod_claims else moves(view, pods)
+        work = self._work(statefulset, owner, changes)
+        new = self._creations(view, owner, changes, known.get(current), shown.currentReplicas)
         live = {current, past.name, *(identity.revision_of(pod) for pod in pods)}
         dead = [revision for revision in past.old if revision.metadata.name not in live]
-        trimmed = history.outdated(dead, set(), found.spec.revisionHistoryLimit)
+        trimmed = history.outdated(dead, set(), statefulset.spec.revisionHistoryLimit)
         batches: list[Sequence[Action]] = [[*pod_claims, *past.actions], change, *work, trimmed]
-        return Plan(batches, next_available(pods, found.spec.minReadySeconds, now), new, stops=True)
+        return Plan(batches, next_available(pods, statefulset.spec.minReadySeconds, now), new, stops=True)
 
     def _creations(
         self, view: StatefulRollout, owner: OwnerKind, wanted: Moves, current: ControllerRevision | None, old_pods: int
@@ -103,11 +105,14 @@ class StatefulSetController(Controller):
         older.pop("$patch", None)
         for number in wanted.create[:MAX_NEW]:
             if (leaving := self._leaving_claim(found, owner, number)) is not None:
-                pod_name, told = f"Pod {found.metadata.name}-{number} in StatefulSet {owner.meta.name}", list[Action]()
+                pod_name, events = (
+                    f"Pod {found.metadata.name}-{number} in StatefulSet {owner.meta.name}",
+                    list[Action](),
+                )
                 if leaving.metadata.deletionTimestamp is not None:  # otherwise it takes only a moment
                     text = f"Create {pod_name} failed error: pvc {leaving.metadata.name} is being deleted"
-                    told = [Event(owner.event_reference(), "Warning", "FailedCreate", text)]
-                new[number] = [told]
+                    events = [Event(owner.event_reference(), "Warning", "FailedCreate", text)]
+                new[number] = [events]
                 continue
             revision = view.revision_for(number, old_pods)
             template = latest if revision == view.update else older
@@ -135,23 +140,23 @@ class StatefulSetController(Controller):
         pod = f"{found.metadata.name}-{number}"
         return next((one for one in claims if one is not None and identity.is_leaving(one, owner, pod)), None)
 
-    def _missing_claims(self, found: StatefulSet, owner: OwnerKind, number: int) -> list[Action]:
-        namespace = found.metadata.namespace
+    def _missing_claims(self, statefulset: StatefulSet, owner: OwnerKind, number: int) -> list[Action]:
+        namespace = statefulset.metadata.namespace
         path = f"/api/v1/namespaces/{namespace}/persistentvolumeclaims"
-        made: list[Action] = []
-        for body in identity.claims_for(found, owner, number):
+        creations: list[Action] = []
+        for body in identity.claims_for(statefulset, owner, number):
             name = body["metadata"]["name"]
             if self._claims.get(f"{namespace}/{name}") is not None:
                 continue
-            where = f"Pod {found.metadata.name}-{number} in StatefulSet {found.metadata.name}"
+            where = f"Pod {statefulset.metadata.name}-{number} in StatefulSet {statefulset.metadata.name}"
             announce = Announce(
                 owner.event_reference(),
                 ("SuccessfulCreate", f"Create Claim {name} {where} success"),
                 ("FailedCreate", f"Create Claim {name} for {where} failed error: {{error}}"),
                 ("FailedCreate", f"Create {where} failed error: failed to create PVC {name}: {{error}}"),
             )
-            made.append(Create(path, body, exists_is_fine=True, announce=announce))
-        return made
+            creations.append(Create(path, body, exists_is_fine=True, announce=announce))
+        return creations
 
     def _retained(self, found: StatefulSet, owner: OwnerKind, ready: Sequence[Pod]) -> tuple[list[Action], list[str]]:
         """Changes of claims for the pods in `ready`, and the names of running pods that stay, but whose claims do."""

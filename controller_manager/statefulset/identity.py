@@ -1,4 +1,4 @@
-"""The identity of a StatefulSet's pod: its name and number, its host name, its claims, and whether these stay."""
+"""The stable identity of a StatefulSet's pod: name, ordinal, hostname, PVCs and their retention."""
 
 from msgspec import Struct, to_builtins
 
@@ -68,7 +68,7 @@ INDEX_LABEL = "apps.kubernetes.io/pod-index"
 
 
 def ordinal(found: StatefulSet, meta: Meta) -> int | None:
-    """The pod's number; None if its name is not the set's name and a number."""
+    """Returns the pod's ordinal, or None if its name is not the StatefulSet's name and a number."""
     parent, _, number = meta.name.rpartition("-")
     if parent != found.metadata.name or not (number.isascii() and number.isdigit()):
         return None
@@ -80,21 +80,21 @@ def revision_of(pod: Pod) -> str:
 
 
 def claim_names(found: StatefulSet, number: int) -> dict[str, str]:
-    """The names of a pod's claims, by the names of their templates."""
+    """Returns the PVC names for an ordinal, by volumeClaimTemplate name."""
     names = [template["metadata"]["name"] for template in found.spec.volumeClaimTemplates]
     return {name: f"{name}-{found.metadata.name}-{number}" for name in names}
 
 
-def pod_for(found: StatefulSet, owner: OwnerKind, number: int, template: Obj, revision: str) -> Obj:
+def pod_for(statefulset: StatefulSet, owner: OwnerKind, number: int, template: Obj, revision: str) -> Obj:
     metadata, spec = template.get("metadata") or {}, dict(template.get("spec") or {})
-    name = f"{found.metadata.name}-{number}"
-    claims = claim_names(found, number)
+    name = f"{statefulset.metadata.name}-{number}"
+    claims = claim_names(statefulset, number)
     if claims:
         others = [volume for volume in spec.get("volumes") or () if volume.get("name") not in claims]
         own = [{"name": key, "persistentVolumeClaim": {"claimName": value}} for key, value in claims.items()]
         spec["volumes"] = [*own, *others]
-    if found.spec.serviceName:
-        spec["subdomain"] = found.spec.serviceName
+    if statefulset.spec.serviceName:
+        spec["subdomain"] = statefulset.spec.serviceName
     labels = {**(metadata.get("labels") or {}), **identity_labels(name, number), REVISION_LABEL: revision}
     # The generateName is not used, but upstream's pods have it, too.
     return owner.pod({**template, "spec": {**spec, "hostname": name}}, name=name, labels=labels)
@@ -104,25 +104,25 @@ def identity_labels(name: str, number: int) -> dict[str, str]:
     return {NAME_LABEL: name, INDEX_LABEL: str(number)}
 
 
-def claims_for(found: StatefulSet, owner: OwnerKind, number: int) -> list[Obj]:
-    """The claims to create; the set owns them if its policy deletes them together with it."""
-    made = []
-    for template in found.spec.volumeClaimTemplates:
+def claims_for(statefulset: StatefulSet, owner: OwnerKind, number: int) -> list[Obj]:
+    """Builds the PVCs for an ordinal. The StatefulSet owns them if its whenDeleted policy is Delete."""
+    claims = []
+    for template in statefulset.spec.volumeClaimTemplates:
         metadata = template["metadata"]
-        name = f"{metadata['name']}-{found.metadata.name}-{number}"
-        labels = {**(metadata.get("labels") or {}), **found.spec.selector.matchLabels}
-        meta: Obj = {"name": name, "namespace": found.metadata.namespace, "labels": labels}
+        name = f"{metadata['name']}-{statefulset.metadata.name}-{number}"
+        labels = {**(metadata.get("labels") or {}), **statefulset.spec.selector.matchLabels}
+        meta: Obj = {"name": name, "namespace": statefulset.metadata.namespace, "labels": labels}
         if metadata.get("annotations"):
             meta["annotations"] = metadata["annotations"]
-        if found.retention.whenDeleted == "Delete":
+        if statefulset.retention.whenDeleted == "Delete":
             meta["ownerReferences"] = [owner.reference()]
         kind = {"apiVersion": "v1", "kind": "PersistentVolumeClaim"}
-        made.append({**kind, "metadata": meta, "spec": template.get("spec") or {}})
-    return made
+        claims.append({**kind, "metadata": meta, "spec": template.get("spec") or {}})
+    return claims
 
 
 def is_leaving(claim: Claim, owner: OwnerKind, pod: str) -> bool:
-    """Whether a new pod must wait for a new claim: this one goes, or will with an earlier set or pod of its name."""
+    """Returns whether a PVC is terminating or owned by an earlier StatefulSet or pod, so that a new pod must wait."""
     if claim.metadata.deletionTimestamp is not None:
         return True
     references = claim.metadata.ownerReferences
@@ -132,24 +132,27 @@ def is_leaving(claim: Claim, owner: OwnerKind, pod: str) -> bool:
 
 
 def has_other_controller(found: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim) -> bool:
-    """Whether somebody else decides about the claim, although the set has a policy to delete it."""
+    """Returns whether another controller owns the PVC although the retention policy says Delete."""
     if "Delete" not in (found.retention.whenScaled, found.retention.whenDeleted):
         return False
     return any(r.controller and not _is_ours(r, owner, pod) for r in claim.metadata.ownerReferences)
 
 
-def retain(found: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim, condemned: bool) -> Patch | None:
-    """Sets the owner of a claim, with which it goes (KEP-1847): the set, a pod that is being scaled down, or none."""
+def retain(statefulset: StatefulSet, owner: OwnerKind, pod: Pod, claim: Claim, condemned: bool) -> Patch | None:
+    """Returns a patch that sets a PVC's owner by the retention policy (KEP-1847), or None if no change is due.
+
+    The owner is the StatefulSet, a pod that is being scaled down, or nobody.
+    """
     references = claim.metadata.ownerReferences
     ours = [reference for reference in references if _is_ours(reference, owner, pod)]
     if any(reference.uid not in (owner.meta.uid, pod.metadata.uid) for reference in ours):
         return None  # it goes with an earlier set or pod
     wanted: list[OwnerKind] = []
-    if has_other_controller(found, owner, pod, claim):
+    if has_other_controller(statefulset, owner, pod, claim):
         pass
-    elif condemned and found.retention.whenScaled == "Delete":
+    elif condemned and statefulset.retention.whenScaled == "Delete":
         wanted = [OwnerKind("v1", "Pod", pod.metadata)]
-    elif found.retention.whenDeleted == "Delete":
+    elif statefulset.retention.whenDeleted == "Delete":
         wanted = [owner]
     if {(r.uid, r.controller) for r in ours} == {(one.meta.uid, True) for one in wanted}:
         return None

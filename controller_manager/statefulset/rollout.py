@@ -41,8 +41,10 @@ class StatefulRollout:
         return self.found.spec.podManagementPolicy != "Parallel"
 
     def revision_for(self, number: int, old_pods: int) -> str:
-        """Pods below the partition are recreated in their old revision. Without one, the number of old pods takes its
-        place; but not with Parallel, where an old pod that is not ready yet would be deleted again at once.
+        """Returns the revision in which to create the pod with this ordinal.
+
+        Pods below the partition keep the old revision. Without a partition, the number of old pods takes its place,
+        except with Parallel, where an unready old pod would be deleted again at once.
         """
         strategy = self.found.spec.updateStrategy
         if strategy.type != "RollingUpdate":
@@ -63,9 +65,9 @@ def moves(view: StatefulRollout, pods: Sequence[Pod]) -> Moves:
 
 
 def sorted_out(found: StatefulSet, pods: Sequence[Pod]) -> tuple[list[Pod | None], list[Pod]]:
-    """Pods by number, None for missing ones; and those outside of the range, highest first.
+    """Returns the pods by ordinal, None where missing, and the pods to scale down, highest ordinal first.
 
-    Somebody may want two thousand million pods: only as many numbers are looked at as can be filled now.
+    spec.replicas may be two billion, so only as many ordinals are considered as can be filled now.
     """
     replicas: list[Pod | None] = [None] * min(found.spec.replicas, len(pods) + MAX_NEW)
     condemned: list[tuple[int, Pod]] = []

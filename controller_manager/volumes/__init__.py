@@ -1,1 +1,1 @@
-"""Binds claims to volumes, releases volumes, and creates the claims that belong to a single pod."""
+"""The volume controllers: PVC binding, PV release, attach and detach, provisioning and ephemeral volumes."""

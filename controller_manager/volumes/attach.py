@@ -21,9 +21,9 @@ NODES = "/api/v1/nodes"
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 #: Marks nodes whose kubelets leave attaching to this controller.
 MANAGED = "volumes.kubernetes.io/controller-managed-attach-detach"
-#: So many seconds after its last pod, a volume leaves a node that is not ready or deleted: it may still write.
+#: The delay from a volume's last pod to its forced detach from an unready or deleted node, which may still write.
 PATIENCE = 360.0
-#: After so many seconds without an answer from the driver's sidecar, the pods are told.
+#: Pods get a warning Event if the external-attacher has not responded within this time.
 ANSWER_SECONDS = 120.0
 SHARED = {"ReadWriteMany", "ReadOnlyMany"}
 #: The names of attachments that this controller or upstream's has made. All others are left alone.
@@ -31,7 +31,7 @@ _is_ours = re.compile(r"csi-[0-9a-f]{64}").fullmatch
 
 
 class AttachDetachController(Controller):
-    """Its keys are names of nodes: all attachments of a node are processed together, and its status is written once."""
+    """Creates and deletes VolumeAttachments. Queue keys are node names, so a node's status is written once for all."""
 
     name = "persistentvolume-attach-detach-controller"
 
@@ -75,26 +75,26 @@ class AttachDetachController(Controller):
     def reconcile(self, key: str, now: float) -> Plan:
         node = self._nodes.get(key)
         present = [one for one in self._attachments.indexed("node", key) if _is_ours(one.metadata.name)]
-        wanted, before = self._wanted(key), self._unwanted.pop(key, {})
+        desired, before = self._wanted(key), self._unwanted.pop(key, {})
         self._asked.pop(key, None)
         in_use = self._in_use.pop(key, [])
         if present:
             self._in_use[key] = node.status.volumesInUse if node is not None else in_use
-        if not wanted and not present and (node is None or not node.status.volumesAttached):
+        if not desired and not present and (node is None or not node.status.volumesAttached):
             return NOTHING
-        missing = {name: volume for name, volume in wanted.items() if self._attachments.get(name) is None}
+        missing = {name: volume for name, volume in desired.items() if self._attachments.get(name) is None}
         managed = node is not None and MANAGED in node.metadata.annotations
         attaching = [self._attach(volume, key) for volume in missing.values()] if managed else []
-        spare = [one for one in present if one.metadata.name not in wanted and one.metadata.deletionTimestamp is None]
+        spare = [one for one in present if one.metadata.name not in desired and one.metadata.deletionTimestamp is None]
         self._unwanted[key] = {one.metadata.name: before.get(one.metadata.name, now) for one in spare}
         free = [one for one in spare if self._may_detach(one, node, now)]
         kept = [one for one in present if one.metadata.deletionTimestamp is None and one not in free]
-        told, answer_due = self._tell(node, kept, bool(free), now) if node is not None else ([], [])
+        status_actions, timeouts = self._tell(node, kept, bool(free), now) if node is not None else ([], [])
         gone: list[Action] = [Delete(f"{volumes.ATTACHMENTS}/{one.metadata.name}", one.metadata.uid) for one in free]
-        # The volumes belong to many users: a refusal for one must not stop the others.
+        # The volumes belong to many users: a rejected write for one must not stop the others.
         apart: list[Batches] = [*([[one]] for one in gone), *([some] for some in attaching)]
         waits = missing or len(free) < len(spare)
-        return Plan([told], soonest(*answer_due, PATIENCE / 6 if waits else None), apart)
+        return Plan([status_actions], soonest(*timeouts, PATIENCE / 6 if waits else None), apart)
 
     def _wanted(self, node: str) -> dict[str, volumes.Volume]:
         """The volumes that the node's pods use, by the names of their VolumeAttachments."""
@@ -154,32 +154,32 @@ class AttachDetachController(Controller):
     def _tell(
         self, node: Node, present: Iterable[volumes.Attachment], detaches: bool, now: float
     ) -> tuple[list[Action], list[float]]:
-        """Updates the list of attached volumes in the node's status, with events for pods. Returns also when to look
-        again at drivers that do not answer, in seconds.
+        """Returns the update of status.volumesAttached with pod Events, and the seconds until pending attaches time
+        out.
 
-        Before others are detached, this is refused if the node has changed: it may have begun to use them again.
+        Before a detach, the update fails if the Node has changed, since it may be using the volume again.
         """
-        name, before = node.metadata.name, [one.name for one in node.status.volumesAttached]
+        name, before = node.metadata.name, [item.name for item in node.status.volumesAttached]
         actions, due, attached = list[Action](), list[float](), list[str]()
-        for one in present:
-            volume = self._volumes.get(one.spec.source.persistentVolumeName)
+        for item in present:
+            volume = self._volumes.get(item.spec.source.persistentVolumeName)
             if volume is None or volume.spec.csi is None:
                 continue
-            csi, refusal = volume.spec.csi, one.status.attachError.message if one.status.attachError is not None else ""
-            if one.status.attached:
+            csi, error = volume.spec.csi, item.status.attachError.message if item.status.attachError is not None else ""
+            if item.status.attached:
                 attached.append(csi.unique_name)
                 if csi.unique_name not in before:
                     words = ("Normal", "SuccessfulAttachVolume", "AttachVolume.Attach succeeded", "")
                     actions += self._events(name, volume, *words)
                 continue
-            if not refusal:
-                left = ANSWER_SECONDS - (now - timestamps.parse(one.metadata.creationTimestamp or ""))
+            if not error:
+                left = ANSWER_SECONDS - (now - timestamps.parse(item.metadata.creationTimestamp or ""))
                 due.append(left if left > 0 else ANSWER_SECONDS)
                 if left <= 0:
                     where = f"external-attacher of {csi.driver} CSI driver to attach volume {csi.volumeHandle}"
-                    refusal = f"timed out waiting for {where}"
-            if refusal:
-                what = "AttachVolume.Attach failed", f": {refusal}"
+                    error = f"timed out waiting for {where}"
+            if error:
+                what = "AttachVolume.Attach failed", f": {error}"
                 actions += self._events(name, volume, "Warning", "FailedAttachVolume", *what)
         if sorted(attached) != sorted(before) or detaches:
             listed: list[Obj] = [{"name": each, "devicePath": ""} for each in sorted(attached)]

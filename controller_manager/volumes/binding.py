@@ -1,6 +1,4 @@
-"""Binds a volume and a claim, with writes in such an order that a crash at any point can be repaired; and the life of a
-volume: available, bound, released, and then handled by its reclaim policy.
-"""
+"""Binds PVs to PVCs in a crash-safe order, and moves PVs through Available, Bound, Released and reclaim."""
 
 from apimachinery import Obj
 from kubeclient.agreements import volumes
@@ -122,10 +120,10 @@ def follow_claim(volume: volumes.Volume, claims: Informer[volumes.Claim]) -> Pla
 
 def _release(volume: volumes.Volume) -> Plan:
     version = volume.metadata.resourceVersion  # somebody may have given it to another claim by now
-    complaint = None if volume.metadata.deletionTimestamp is not None else _complaint(volume)
-    if complaint is not None and volume.status.phase != "Failed":
-        event = Event(volume_reference(volume), "Warning", *complaint)
-        return Plan([[merge_status(volume.path, {"phase": "Failed", "message": complaint[1]}, version), event]])
+    error = None if volume.metadata.deletionTimestamp is not None else _complaint(volume)
+    if error is not None and volume.status.phase != "Failed":
+        event = Event(volume_reference(volume), "Warning", *error)
+        return Plan([[merge_status(volume.path, {"phase": "Failed", "message": error[1]}, version), event]])
     released = merge_status(volume.path, {"phase": "Released"}, version)
     return NOTHING if volume.status.phase in ENDED else Plan([[released]])
 

@@ -1,5 +1,6 @@
-"""The steps for a claim without a volume: it gets one that fits or is named, waits, asks a provisioner, or is lost
-(upstream's pkg/controller/volume, persistentvolume, expand and ephemeral).
+"""Reconciles PVCs: binds a matching or named PV, waits, requests provisioning, or marks the PVC Lost.
+
+Upstream: pkg/controller/volume, persistentvolume, expand and ephemeral.
 
 Generic ephemeral volumes (KEP-1698) have claims of their own: one per pod and volume, which goes with the pod.
 """
@@ -25,7 +26,7 @@ NO_VOLUME: Obj = {"accessModes": None, "capacity": None, "currentVolumeAttribute
 
 
 class PersistentVolumeBinder(Controller):
-    """Gives each claim a volume, and keeps the phases of volumes.
+    """Binds PVCs to PVs and maintains the PVs' phases.
 
     The volume is reserved first (`claimRef`, conditional on its version, so that two claims cannot get the same
     volume), then the claim is updated. If this is interrupted, the next round for the claim completes it.
@@ -157,11 +158,11 @@ class PersistentVolumeBinder(Controller):
                 return Plan([[Patch(claim.path, body, MERGE)]])
         if waits and volumes.SELECTED_NODE not in claim.metadata.annotations:
             names = sorted(pod.metadata.name for pod in self._pods.indexed("waiting with claim", claim.metadata.key))
-            told = "WaitForFirstConsumer", "waiting for first consumer to be created before binding"
+            event = "WaitForFirstConsumer", "waiting for first consumer to be created before binding"
             if names:
                 pods = f"{'pod' if len(names) == 1 else 'pods'} {','.join(names)}"
-                told = "WaitForPodScheduled", f"waiting for {pods} to be scheduled"
-            return _wait(claim, Event(claim_reference(claim), "Normal", *told))
+                event = "WaitForPodScheduled", f"waiting for {pods} to be scheduled"
+            return _wait(claim, Event(claim_reference(claim), "Normal", *event))
         if claim.class_name:
             return self._provision(claim, storage_class)
         text = "no persistent volumes available for this claim and no storage class is set"
@@ -191,8 +192,10 @@ class PersistentVolumeBinder(Controller):
 
 def _wait(claim: volumes.Claim, *actions: Action) -> Plan:
     """The claim stays Pending with an event. It is checked again later, since not every helpful change triggers it."""
-    told = [merge_status(claim.path, {"phase": "Pending", **NO_VOLUME})] if claim.status.phase != "Pending" else []
-    return Plan([[*actions, *told]], requeue_after=RESYNC)
+    status_patch = (
+        [merge_status(claim.path, {"phase": "Pending", **NO_VOLUME})] if claim.status.phase != "Pending" else []
+    )
+    return Plan([[*actions, *status_patch]], requeue_after=RESYNC)
 
 
 def _lose(claim: volumes.Claim, reason: str, message: str) -> Plan:
@@ -203,7 +206,7 @@ def _lose(claim: volumes.Claim, reason: str, message: str) -> Plan:
 
 
 class ExpandController(Controller):
-    """Tells users who enlarges a volume when its claim asks for more: an external resizer, such as a CSI driver's."""
+    """Records an ExternalExpanding Event when a PVC requests more storage; an external resizer does the expansion."""
 
     name = "persistentvolume-expander-controller"
 

@@ -1,5 +1,5 @@
-"""The provisioner behind the class `standard`: a volume is a folder on the node to which its first pod is scheduled.
-Upstream leaves provisioners to others.
+"""The provisioner of the StorageClass `standard`: a volume is a directory on the node of its first pod. Upstream leaves
+provisioners to others.
 
 It behaves like an external provisioner, with the same annotations and events, and leaves binding to the binder.
 `kubeclient/agreements/node_folders.py` describes its communication with the nodes.
@@ -26,7 +26,7 @@ MODES = {"ReadWriteOnce", "ReadWriteOncePod"}
 
 
 class NodeFolderProvisioner(Controller):
-    """Its keys are names of volumes. Each round compares the volume, its claim and the nodes."""
+    """Provisions and deletes PVs backed by node directories. Queue keys are PV names."""
 
     name = "node-folder-provisioner-controller"
 
@@ -114,7 +114,7 @@ class NodeFolderProvisioner(Controller):
         return [] if note == REMOVE else [[order(home, name, REMOVE)]]
 
     def _grow(self, volume: volumes.Volume) -> list[list[Action]]:
-        """Writes the size that the claim requests into the volume and the claim. A folder has no size to change."""
+        """Writes the PVC's requested size to the PV and the PVC. A directory has no size to change."""
         claim = self._claims.get(volume.spec.claimRef.key) if volume.spec.claimRef is not None else None
         if claim is None or claim.status.phase != "Bound" or claim.spec.volumeName != volume.metadata.name:
             return []
@@ -129,7 +129,7 @@ class NodeFolderProvisioner(Controller):
 
 
 def volume_name(claim: volumes.Claim) -> str:
-    """The name that all provisioners use."""
+    """Returns the conventional name of a dynamically provisioned PV, `pvc-UID`."""
     return f"pvc-{claim.metadata.uid}"
 
 
@@ -138,7 +138,7 @@ def is_ours(volume: volumes.Volume) -> bool:
 
 
 def home_of(volume: volumes.Volume) -> str:
-    """The node with the folder; "" if this provisioner did not create the volume."""
+    """Returns the node that holds the PV's directory, or "" if another provisioner created the PV."""
     affinity = volume.spec.nodeAffinity
     if not is_ours(volume) or affinity is None or affinity.required is None:
         return ""
@@ -148,7 +148,10 @@ def home_of(volume: volumes.Volume) -> str:
 
 
 def order(node: str, volume: str, what: str | None) -> Patch:
-    """Written through the status subresource, with which a writer cannot change the node's spec."""
+    """Returns a patch of the Node annotation that requests a volume operation; None as `what` clears it.
+
+    It uses the status subresource, through which the node's spec cannot be changed.
+    """
     return Patch(f"{NODES}/{node}/status", {"metadata": {"annotations": {PREFIX + volume: what}}}, MERGE)
 
 
@@ -157,7 +160,7 @@ def _notes(node: Node | None) -> Mapping[str, str]:
 
 
 def _to_be_made(*claims: volumes.Claim) -> list[str]:
-    """The names of the volumes for those claims that ask this provisioner."""
+    """Returns the PV names for the PVCs assigned to this provisioner."""
     return [volume_name(one) for one in claims if one.metadata.annotations.get(volumes.PROVISIONER) == PROVISIONER]
 
 

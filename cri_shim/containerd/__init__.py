@@ -1,1 +1,1 @@
-"""The backend over containerd's gRPC services. `assembly.py` joins its parts."""
+"""The backend that uses containerd's gRPC services. `open_containerd` builds it."""

@@ -1,4 +1,4 @@
-"""Connects to a containerd, and joins the parts of its backend."""
+"""Connects to containerd and builds the containerd backend."""
 
 import asyncio
 from collections.abc import Mapping
@@ -41,7 +41,7 @@ class ContainerdImages(ImageCatalog):
 
 
 async def open_containerd(settings: ShimSettings, values: Mapping[str, Any]) -> Opened:
-    """`values` are those of the shim's flags. Raises RpcError if containerd does not answer."""
+    """Builds the containerd backend from the shim's flag `values`. Raises RpcError if containerd does not respond."""
     containerd = Containerd(
         Http2Channel(values["containerd"], max_message_bytes=RUNTIME_MESSAGE_BYTES),
         values["containerd-namespace"],

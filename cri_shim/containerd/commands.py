@@ -1,4 +1,4 @@
-"""Additional processes in containers on containerd, whose streams are FIFOs, and attaching to the first one."""
+"""Exec and attach on containerd, with FIFOs for the standard streams."""
 
 import asyncio
 import contextlib
@@ -53,9 +53,9 @@ class ContainerdCommands:
                     kill = partial(containerd.kill, container_id, exec_id=exec_id)
                     start(channels.pass_resizes(resize))
                     start(channels.pass_hang_up(kill))
-                answer = await containerd.wait(container_id, exec_id)
+                response = await containerd.wait(container_id, exec_id)
                 await channels.wait_said(pumps, DRAIN_SECONDS)
-            return answer.exit_status
+            return response.exit_status
         finally:
             for reader, _ in readers:
                 reader.close()
@@ -129,10 +129,10 @@ class ContainerdCommands:
 
 
 async def see_off(containerd: Containerd, clock: Clock, state: str) -> None:
-    """Follows processes that an earlier process of ours had started by exec, and removes what they leave.
+    """Drains and cleans up the exec processes that were started before a shim restart.
 
-    containerd's shim waits up to 30 seconds until somebody reads the output of a new process; before 1.7, others of the
-    pod wait with it. Later, a process stands still when its output has filled the pipe. So it is read, and dropped.
+    containerd-shim waits up to 30 seconds for a reader of a new process's output; before 1.7, this blocks others in the
+    pod too. Later, a process blocks once its pipe is full. So the output is read and discarded.
     """
     for streams in await asyncio.to_thread(ExecStreams.existing, state):
         spawn(_see_off(containerd, clock, streams), f"earlier process {streams.exec_id}")

@@ -18,7 +18,7 @@ class ContainerdRecords(RecordFiles):
         self._containerd = containerd
 
     async def load(self) -> list[Record]:
-        """Also removes containers and snapshots without a record: the shim was killed while it created them."""
+        """Loads all records, and removes containers and snapshots without one, left by a crash during creation."""
         found, containerd = await asyncio.to_thread(self.read), self._containerd
         known = {record.id for record in found}
         for container in await containerd.containers(f'labels."{records.KIND_LABEL}"'):

@@ -60,7 +60,7 @@ class ContainerdContainers:
             raise
 
     def output(self, record: ContainerRecord) -> ContainerIO:
-        """Not opened yet."""
+        """Returns a container's I/O handler, not yet opened."""
         config = record.container_config()
         return ContainerIO(
             self._core.settings.io(record.id),
@@ -94,8 +94,8 @@ class ContainerdContainers:
         mounts = self._layers.pop(record.id, None) or await containerd.snapshot_mounts(record.id)
         mounts = await asyncio.to_thread(unsynced, mounts, core.traits)
         users = config.linux.security_context.namespace_options.userns_options
-        folder = os.path.join(core.settings.state, "layers", record.id)
-        with layers_for(users, core.store.sandbox(record.sandbox_id).namespace("user"), mounts, folder) as mapped:
+        directory = os.path.join(core.settings.state, "layers", record.id)
+        with layers_for(users, core.store.sandbox(record.sandbox_id).namespace("user"), mounts, directory) as mapped:
             record.pid = await containerd.create_task(
                 record.id,
                 mapped,
@@ -107,7 +107,7 @@ class ContainerdContainers:
         await containerd.start(record.id)
 
     async def _go_on(self, record: ContainerRecord, io: ContainerIO) -> None:
-        """Completes a start during which containerd went away."""
+        """Completes a start during which containerd went down."""
         task = await self._containerd.task(record.id)
         try:
             if task is None and not record.pid:  # with a pid it has ended, and containerd since 1.7 has forgotten it

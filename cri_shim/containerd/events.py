@@ -1,4 +1,4 @@
-"""Notices the ends of containers: from containerd's events, and after a gap, or our own restart, from its tasks."""
+"""Detects container exits from containerd's events, and from its task list after a disconnect or shim restart."""
 
 import asyncio
 import logging
@@ -34,7 +34,9 @@ class ContainerdEvents:
         self.connected = asyncio.Event()
 
     async def follow(self) -> None:
-        """Runs for ever. When the stream breaks, subscribes again and finds missed changes in the list of tasks."""
+        """Handles containerd's events until cancelled. After a disconnect, resubscribes and reconciles with the task
+        list.
+        """
         delay = RETRY_SECONDS
         while True:
             try:
@@ -128,7 +130,7 @@ class ContainerdEvents:
             delay *= 2
 
     async def reconcile(self) -> None:
-        """Corrects our records by the tasks that exist."""
+        """Reconciles the shim's records with containerd's tasks."""
         started = {record.id for record in self._core.store.containers.values() if record.started_at}
         live = set(self._core.store.live_sandboxes)
         core, tasks = self._core, await self._containerd.tasks()
@@ -154,7 +156,7 @@ class ContainerdEvents:
         running = self._core.store.running(record.id)
         if record.finished_at:
             running.exited.set()
-            if task is not None and not record.started_at:  # containerd went away while it started the process
+            if task is not None and not record.started_at:  # containerd went down while it started the process
                 await self._abandon(record)
             return
         if running.lock.locked() or (task is not None and task.status == pb.UNKNOWN):

@@ -33,7 +33,10 @@ def view_key(container_id: str, index: int) -> str:
 async def mount_images(
     core: Core, containerd: Containerd, catalog: ImageCatalog, container_id: str, mounts: Sequence[cri.Mount]
 ) -> dict[str, str]:
-    """Image mount's path in the container -> its folder on the host. Raises ValueError, OSError, RpcError."""
+    """Mounts a container's image volumes, and returns their host directories by container path.
+
+    Raises ValueError, OSError or RpcError.
+    """
     found: dict[str, str] = {}
     for index, mount in enumerate(mounts):
         if not mount.image.image:
@@ -79,7 +82,7 @@ def _inside(root: str, sub_path: str) -> str:
 
 
 def unmount_all(folder: str) -> None:
-    """Unmounts all images in a container's folder, and removes the folder."""
+    """Unmounts all images in a container's directory, and removes the directory."""
     if not os.path.isdir(folder):
         return
     for name in os.listdir(folder):
@@ -89,11 +92,10 @@ def unmount_all(folder: str) -> None:
 
 
 def unsynced(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[pb.Mount]:
-    """The container's mounts, so that the kernel never forces a writable layer onto the disk (Linux 5.10). Blocks.
+    """Adds the overlayfs option `volatile` (Linux 5.10), so that a writable layer is never synced to disk. Blocks.
 
-    Nothing of a container outlives a crash of the host: the kubelet makes a new one. But at the end of an ordinary
-    overlay mount the kernel writes everything that the whole filesystem has not written yet, also other programs'
-    files. On a host that writes a lot, a container then took 20 seconds to end.
+    No container outlives a host crash: the kubelet creates a new one. But unmounting an ordinary overlay syncs the
+    whole filesystem, including other processes' files. On a write-heavy host, a container took 20 seconds to stop.
     """
     if not traits.volatile_layers:
         return mounts
@@ -116,8 +118,9 @@ def unsynced(mounts: Sequence[pb.Mount], traits: HostTraits) -> Sequence[pb.Moun
 def layers_for(
     users: cri.UserNamespace, namespace: str, mounts: Sequence[pb.Mount], folder: str
 ) -> Iterator[Sequence[pb.Mount]]:
-    """The container's mounts with layers whose files belong to these users, in a folder that exists until they are
-    mounted. `namespace` is the file of their user namespace. Unchanged for the host's users.
+    """Yields the rootfs mounts with layers idmapped for a user namespace; unchanged if the pod uses host users.
+
+    `namespace` is the user namespace's path. The idmapped layers stay in `folder` until the context exits.
     """
     if not users.uids:
         yield mounts

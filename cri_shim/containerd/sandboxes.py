@@ -34,7 +34,9 @@ _IPC_SETTINGS = frozenset(
 
 
 def own_namespaces(config: cri.PodSandboxConfig) -> tuple[str, ...]:
-    """By their names in /proc/PID/ns. Empty if the pod needs a pause container."""
+    """Returns the namespaces to create and pin for a pod, named as in /proc/PID/ns; empty if it needs a pause
+    container.
+    """
     options = config.linux.security_context.namespace_options
     if options.pid == cri.POD:
         return ()
@@ -49,7 +51,9 @@ def pins(settings: ShimSettings, sandbox_id: str, kinds: tuple[str, ...]) -> dic
 
 
 def kernel_settings(sysctls: Mapping[str, str], kinds: tuple[str, ...]) -> dict[str, str]:
-    """The files below /proc/sys for a pod's sysctls. Raises ValueError for one that would change the whole host."""
+    """Returns the files below /proc/sys for a pod's sysctls. Raises ValueError for one that would change the whole
+    host.
+    """
     found = {}
     for name, value in sysctls.items():
         plain = name.replace("/", ".")
@@ -123,8 +127,8 @@ class ContainerdSandboxes:
         mounts = await asyncio.to_thread(unsynced, mounts, self._core.traits)
         users = record.pod_config().linux.security_context.namespace_options.userns_options
         own = pins(self._core.settings, record.id, ("user",))["user"]
-        folder = f"{self._core.settings.state}/layers/{record.id}"
-        with layers_for(users, own, mounts, folder) as mapped:
+        directory = f"{self._core.settings.state}/layers/{record.id}"
+        with layers_for(users, own, mounts, directory) as mapped:
             record.pid = await self._containerd.create_task(record.id, mapped)
         await self._containerd.start(record.id)
 

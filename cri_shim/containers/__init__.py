@@ -1,1 +1,1 @@
-"""Creates, starts and stops containers (`containers.py`), and runs further commands in them (`processes.py`)."""
+"""Creates, starts and stops containers (`containers.py`), and runs additional commands in them (`processes.py`)."""

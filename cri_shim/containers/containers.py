@@ -1,4 +1,4 @@
-"""The life of a container: created from an image, started, stopped, removed; its resources can change while it runs."""
+"""The container lifecycle: create, start, update resources, stop and remove."""
 
 import asyncio
 import logging
@@ -69,7 +69,7 @@ class Containers:
             self._reserved.discard(name)
 
     async def start(self, container_id: str) -> None:
-        """Continues after a cancellation, so that the record always tells whether there is a process to stop."""
+        """Starts a container. Shielded from cancellation, so that the record always shows whether a process exists."""
         await to_the_end(self._start_locked(self._core.store.container(container_id)))
 
     async def _start_locked(self, record: ContainerRecord) -> None:

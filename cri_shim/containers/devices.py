@@ -18,7 +18,7 @@ OWN = {"/dev/pts", "/dev/shm", "/dev/fd", "/dev/mqueue", "/dev/console", "/dev/.
 
 
 def host_device(path: str) -> HostDevice | None:
-    """None if the path is not a device."""
+    """Returns the OCI description of a device file; None if the path is not a device."""
     info = os.stat(path)
     kind = "c" if stat.S_ISCHR(info.st_mode) else "b" if stat.S_ISBLK(info.st_mode) else ""
     if not kind:
@@ -28,7 +28,7 @@ def host_device(path: str) -> HostDevice | None:
 
 
 def all_host_devices(root: str = "/dev") -> list[HostDevice]:
-    """All devices of the host, for privileged containers."""
+    """Returns all devices of the host, for privileged containers."""
     found: list[HostDevice] = []
     for entry in sorted(os.scandir(root), key=lambda each: each.name):
         if entry.path in OWN or entry.is_symlink():
@@ -41,7 +41,7 @@ def all_host_devices(root: str = "/dev") -> list[HostDevice]:
 
 
 def requested(devices: list[cri.Device]) -> list[tuple[HostDevice, str, str]]:
-    """Each device with its path in the container and its permissions; a folder means all devices in it."""
+    """Each device with its path in the container and its permissions; a directory means all devices in it."""
     chosen: list[tuple[HostDevice, str, str]] = []
     for wanted in devices:
         if set(wanted.permissions) - set("rwm"):
@@ -62,20 +62,23 @@ def requested(devices: list[cri.Device]) -> list[tuple[HostDevice, str, str]]:
     return chosen
 
 
-#: Files of the later folder take precedence.
+#: Files of the later directory take precedence.
 FOLDERS = (Path("/etc/cdi"), Path("/var/run/cdi"))
 #: Without these, an edit cannot be applied.
 NEEDED = {"deviceNodes": ("path",), "mounts": ("hostPath", "containerPath"), "hooks": ("hookName", "path")}
 
 
-def edits_for(names: Sequence[str], folders: Iterable[Path] = FOLDERS) -> list[Edits]:
-    """Edits for all devices of a file come first. Raises ValueError unless exactly one file describes a device."""
+def edits_for(names: Sequence[str], directories: Iterable[Path] = FOLDERS) -> list[Edits]:
+    """Resolves CDI device names to containerEdits, with file-wide edits first.
+
+    Raises ValueError unless exactly one CDI spec file describes each device.
+    """
     if not names:
         return []
     known: dict[str, list[tuple[Path, Edits, Edits]]] = {}
-    for folder in folders:
+    for directory in directories:
         own: dict[str, list[tuple[Path, Edits, Edits]]] = {}
-        for path in sorted([*folder.glob("*.json"), *folder.glob("*.yaml")]):
+        for path in sorted([*directory.glob("*.json"), *directory.glob("*.yaml")]):
             for name, general, special in _described(path):
                 own.setdefault(name, []).append((path, general, special))
         known |= own

@@ -19,7 +19,9 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 
 def check_mounts(mounts: Sequence[cri.Mount]) -> None:
-    """Creates missing host folders, as other runtimes do; refuses propagation that the host's mounts do not support."""
+    """Creates missing host directories, as other runtimes do; rejects propagation that the host's mounts do not
+    support.
+    """
     for mount in mounts:
         if not mount.host_path:
             continue
@@ -38,12 +40,12 @@ def check_mounts(mounts: Sequence[cri.Mount]) -> None:
 def image_volumes(
     root: str, process: Mapping[str, Any], config: cri.ContainerConfig, layers: Sequence[pb.Mount]
 ) -> list[BindMount]:
-    """Makes a folder with the image's content for each volume that the image declares and the pod does not mount."""
-    asked = {mount.container_path.rstrip("/") for mount in config.mounts}
+    """Makes a directory with the image's content for each volume that the image declares and the pod does not mount."""
+    mounted = {mount.container_path.rstrip("/") for mount in config.mounts}
     binds = []
     for index, target in enumerate(sorted(process.get("Volumes") or {})):
         clean = os.path.normpath("/" + target.lstrip("/"))
-        if clean.rstrip("/") in asked or clean == "/":
+        if clean.rstrip("/") in mounted or clean == "/":
             continue
         source = os.path.join(root, "volumes", str(index))
         os.makedirs(source, mode=0o755)
@@ -60,7 +62,10 @@ async def container_inputs(
     volumes: Sequence[BindMount] = (),
     images: Mapping[str, str] | None = None,
 ) -> ContainerInputs:
-    """`volumes` are declared by the image, `images` are folders of mounted ones. Raises ValueError and OSError."""
+    """Collects the inputs for a container's OCI spec. Raises ValueError or OSError.
+
+    `volumes` are the VOLUMEs that the image declares; `images` holds the directories of image volumes.
+    """
     sandbox, config = wanted.sandbox, wanted.config
     context = config.linux.security_context
     pod = sandbox.pod_config()

@@ -67,7 +67,9 @@ class Processes:
             raise RuntimeError(f"failed to exec in container: {error.message}") from error
 
     async def attach(self, ticket: Ticket, channels: CommandChannels) -> int:
-        """Who has read the log a moment ago gets the rest of it, if the container has ended since."""
+        """Attaches a client to a container. If it has just exited, a client that read the log gets the remaining
+        output.
+        """
         try:
             record = self._core.store.container(ticket.target)
             is_welcome = ticket.heard >= 0 or record.state == cri.CONTAINER_RUNNING

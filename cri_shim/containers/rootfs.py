@@ -19,17 +19,17 @@ MAX_LINKS = 16
 
 
 def layer_directories(mounts: Sequence[pb.Mount]) -> list[str]:
-    """The layers' directories, topmost first; empty if the type of mount is not supported."""
+    """Returns the layers' directories, topmost first; empty if the type of mount is not supported."""
     if len(mounts) != 1 or mounts[0].type not in ("bind", "overlay"):
         return []
     if mounts[0].type == "bind":
         return [mounts[0].source]
     options = dict(option.partition("=")[::2] for option in mounts[0].options)
-    return [folder for folder in (options.get("upperdir"), *options.get("lowerdir", "").split(":")) if folder]
+    return [directory for directory in (options.get("upperdir"), *options.get("lowerdir", "").split(":")) if directory]
 
 
 def read_file(layers: Sequence[str], path: str) -> str | None:
-    """The file's text, None if it does not exist. Links are followed only within the root."""
+    """Returns the file's text, None if it does not exist. Links are followed only within the root."""
     found = _locate(layers, resolve(layers, path) or "/")
     if found is None or not stat.S_ISREG(os.lstat(found).st_mode):
         return None
@@ -38,7 +38,7 @@ def read_file(layers: Sequence[str], path: str) -> str | None:
 
 
 def resolve(layers: Sequence[str], path: str) -> str | None:
-    """The path without links, which are followed only within the root; None if it does not exist."""
+    """Returns the path without links, which are followed only within the root; None if it does not exist."""
     parts = path.split("/")
     resolved = ""
     links = 0
@@ -65,7 +65,10 @@ def resolve(layers: Sequence[str], path: str) -> str | None:
 
 
 def copy_folder(layers: Sequence[str], path: str, target: str) -> None:
-    """To the empty folder `target`, with owners and modes, without devices. Does nothing if `path` does not exist."""
+    """Copies a directory from image layers into the empty `target`, with owners and modes but without devices.
+
+    Does nothing if `path` does not exist.
+    """
     start = resolve(layers, path)
     found = None if start is None else _locate(layers, start)
     if start is None or found is None or not os.path.isdir(found):
@@ -73,24 +76,24 @@ def copy_folder(layers: Sequence[str], path: str, target: str) -> None:
     _copy_facts(found, target)
     waiting = [(start.rstrip("/"), target)]
     while waiting:
-        folder, copy = waiting.pop()
-        plain = [layer for layer in layers if _plain_parents(layer, f"{folder}/x")]
-        for name in sorted({name for layer in plain for name in os.listdir(layer + folder)}):
+        directory, copy = waiting.pop()
+        plain = [layer for layer in layers if _plain_parents(layer, f"{directory}/x")]
+        for name in sorted({name for layer in plain for name in os.listdir(layer + directory)}):
             # Of the names in all layers, `_locate` tells which are visible.
-            source, made = _locate(layers, f"{folder}/{name}"), os.path.join(copy, name)
+            source, destination = _locate(layers, f"{directory}/{name}"), os.path.join(copy, name)
             if source is None:
                 continue
             mode = os.lstat(source).st_mode
             if stat.S_ISLNK(mode):
-                os.symlink(os.readlink(source), made)
+                os.symlink(os.readlink(source), destination)
             elif stat.S_ISDIR(mode):
-                os.mkdir(made)
-                waiting.append((f"{folder}/{name}", made))
+                os.mkdir(destination)
+                waiting.append((f"{directory}/{name}", destination))
             elif stat.S_ISREG(mode):
-                shutil.copyfile(source, made)
+                shutil.copyfile(source, destination)
             else:
                 continue
-            _copy_facts(source, made)
+            _copy_facts(source, destination)
 
 
 def _copy_facts(source: str, copy: str) -> None:

@@ -8,7 +8,7 @@ LAST_ID = 2**31 - 1
 
 
 def id_of(text: str) -> int | None:
-    """The number if the text is a uid or gid, which is then never looked up as a name."""
+    """Parses a numeric UID or GID; None for other text. A number is never looked up as a name."""
     return int(text) if text.isascii() and text.isdigit() and len(text) <= 20 and int(text) <= LAST_ID else None
 
 
@@ -21,7 +21,10 @@ def _rows(text: str | None) -> list[tuple[str, int, str]]:
 def resolve_user(
     context: cri.LinuxContainerSecurityContext, image_user: str, passwd: str | None, group: str | None
 ) -> ResolvedUser:
-    """Raises ValueError for users that the image does not have, and for a group without a user, as CRI demands."""
+    """Resolves a container's UID, GID and supplemental groups.
+
+    Raises ValueError for a user that the image lacks, and, as CRI requires, for a group without a user.
+    """
     if context.HasField("run_as_group") and not (context.HasField("run_as_user") or context.run_as_username):
         raise ValueError("run_as_group is given without run_as_user or run_as_username")
     entries = [(name, uid, gid) for name, uid, text in _rows(passwd) if (gid := id_of(text)) is not None]

@@ -1,1 +1,1 @@
-"""The backend over the Docker Engine's API, with the images that Docker has. `assembly.py` joins its parts."""
+"""The backend that uses the Docker Engine API and Docker's images. `open_docker` builds it."""

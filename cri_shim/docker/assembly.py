@@ -1,4 +1,4 @@
-"""Connects to a Docker Engine, and joins the parts of its backend."""
+"""Connects to a Docker Engine and builds the Docker backend."""
 
 import asyncio
 from dataclasses import replace
@@ -18,13 +18,15 @@ from cri_shim.docker.images import DockerImages
 from cri_shim.oci.oci_security import ALL_CAPABILITIES
 from cri_shim.settings import ShimSettings, detect_traits
 
-#: Docker before version 23 refuses containers that name these.
+#: Docker before version 23 rejects containers that name these.
 NEW_CAPABILITIES = frozenset({"CAP_PERFMON", "CAP_BPF", "CAP_CHECKPOINT_RESTORE"})
 KNOWS_NEW_CAPABILITIES = (1, 42)
 
 
 async def open_docker(settings: ShimSettings, address: str) -> Opened:
-    """`address` is like unix:///run/docker.sock. Raises RpcError if Docker does not answer."""
+    """Builds the Docker backend for an address like unix:///run/docker.sock. Raises RpcError if Docker does not
+    respond.
+    """
     docker = Docker(urlsplit(address).path)
     about = await answer_of(lambda: docker.call("GET", "/info"), SystemClock(), RESTART_SECONDS)
     version_of_api = tuple(int(part) for part in (await docker.call("GET", "/version"))["ApiVersion"].split("."))

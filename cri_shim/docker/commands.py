@@ -1,4 +1,4 @@
-"""Additional processes in containers on Docker, and attaching to the first one."""
+"""Exec and attach on Docker."""
 
 import asyncio
 import contextlib
@@ -18,14 +18,14 @@ from cri_shim.streaming.channels import CommandChannels
 READ_SIZE = 64 << 10
 #: A process that has started in the background may keep the output open, so reading stops some time after the end.
 DRAIN_SECONDS = 10.0
-#: Docker tells nobody that a process has ended, so it is asked again and again, at first after this time.
+#: Docker tells nobody that a process has ended, so it is queried again and again, at first after this time.
 FIRST_LOOK_SECONDS = 0.01
 MAX_LOOK_SECONDS = 1.0
 #: The exit code after SIGKILL, also of processes that the kernel ends together with their container.
 KILLED = 128 + signal.SIGKILL
 #: Keys for detaching that nobody types. Docker's own begin with ctrl-p, and it would take that out of what people type.
 DETACH_KEYS = "ctrl-^,ctrl-@,ctrl-^,ctrl-@"
-#: What Docker writes to the output in the place of an answer if a process cannot start.
+#: What Docker writes to the output in the place of a response if a process cannot start.
 NOT_STARTED = b"OCI runtime exec failed"
 
 
@@ -47,10 +47,10 @@ class DockerCommands:
         }
         exec_id = (await self._docker.call("POST", f"/containers/{record.id}/exec", body=body))["Id"]
         reader, writer = await self._docker.connect(f"/exec/{exec_id}/start", body={"Detach": False, "Tty": tty})
-        answer = CommandOutput(channels, tty)
+        output = CommandOutput(channels, tty)
         try:
             async with side_tasks() as start:
-                copying = start(answer.copy(reader))
+                copying = start(output.copy(reader))
                 start(_feed_stdin(writer, channels))
                 if tty:
                     start(channels.pass_resizes(partial(self._resize, f"/exec/{exec_id}")))
@@ -62,8 +62,8 @@ class DockerCommands:
             raise
         finally:
             writer.close()
-        if answer.refusal:
-            raise RpcError(Code.UNKNOWN, answer.refusal.decode("utf-8", "replace").strip())
+        if output.refusal:
+            raise RpcError(Code.UNKNOWN, output.refusal.decode("utf-8", "replace").strip())
         if code is None:
             raise RpcError(Code.UNKNOWN, f"Docker did not start {command[0]!r} in container {record.id}")
         return code
@@ -125,7 +125,9 @@ class DockerCommands:
 
 
 class CommandOutput:
-    """Brings output to its sinks. `known`: how many bytes of each stream the client has already, and does not get."""
+    """Copies Docker's exec or attach output to a client, skipping the `known` bytes of each stream that it
+    already has.
+    """
 
     def __init__(self, channels: CommandChannels, tty: bool, known: Mapping[str, int] | None = None) -> None:
         self._channels, self._known = channels, dict(known or {})

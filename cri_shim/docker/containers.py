@@ -34,7 +34,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 logger = logging.getLogger(__name__)
 
 MAX_LINKS = 8
-#: Images whose accounts are remembered.
+#: Images whose accounts are cached.
 MOST_ACCOUNTS = 100
 MEMORY = Path("/sys/fs/cgroup/memory")
 
@@ -45,7 +45,7 @@ class DockerSandboxes:
         self._records, self._images = records, images
 
     async def create(self, record: SandboxRecord, config: cri.PodSandboxConfig) -> None:
-        """Also starts the pause container: Docker makes a network namespace only together with a process."""
+        """Creates and starts the pause container: Docker only creates a network namespace together with a process."""
         core, context, image = self._core, config.linux.security_context, self._core.settings.pause_image
         if await self._images.find(image) is None:
             if image != DEFAULT_PAUSE_IMAGE:
@@ -74,7 +74,7 @@ class DockerSandboxes:
         """Nothing to do: `create` has started the pause container."""
 
     async def end(self, sandbox_id: str) -> None:
-        """Docker answers when the container has ended."""
+        """Stops the pause container and waits for it to exit."""
         await ignore_missing(self._docker.call("POST", f"/containers/{sandbox_id}/stop", {"t": 0}))
 
     async def delete(self, sandbox_id: str) -> None:
@@ -157,7 +157,7 @@ class DockerContainers:
         await self.watch_memory(record)
 
         async def run() -> None:
-            # If Docker went away, the process may have run all the same, and must not run twice.
+            # If Docker went down, the process may have run all the same, and must not run twice.
             if not nanoseconds((await self._docker.call("GET", f"{path}/json"))["State"]["StartedAt"]):
                 await self._docker.call("POST", f"{path}/start")
             record.pid = (await self._docker.call("GET", f"{path}/json"))["State"]["Pid"]
@@ -171,7 +171,9 @@ class DockerContainers:
         return output
 
     async def watch_memory(self, record: ContainerRecord) -> None:
-        """Must be called before the container starts, or else when another process of the shim takes it over."""
+        """Starts watching for OOM kills. Call it before the container starts, or on adopting it after a
+        shim restart.
+        """
         sandbox = self._core.store.sandboxes.get(record.sandbox_id)
         if sandbox is None or record.id in self._watches:
             return
@@ -184,7 +186,7 @@ class DockerContainers:
             logger.warning("whether container %s ends for lack of memory is up to Docker: %s", record.id, error)
 
     async def killed_for_memory(self, container_id: str, exit_code: int) -> bool:
-        """Call it after the container has ended. False also if that is unknown."""
+        """Returns whether an exited container was OOM-killed; False if unknown."""
         watch = self._watches.pop(container_id, None)
         if watch is None:
             return False
@@ -215,6 +217,6 @@ class DockerContainers:
         return await self._docker.call("GET", f"/containers/{container_id}/json")
 
     async def disk_usage(self, container_id: str) -> tuple[int, int]:
-        """Docker does not count inodes."""
+        """Returns the writable layer's (bytes, 0): Docker does not count inodes."""
         inspected = await ignore_missing(self._docker.call("GET", f"/containers/{container_id}/json", {"size": 1}))
         return int((inspected or {}).get("SizeRw") or 0), 0

@@ -12,7 +12,7 @@ from cri_shim import records
 from cri_shim.docker.engine_api import Docker
 from cri_shim.records import Record, RecordFiles, SandboxRecord
 
-#: The root folder of the shim that has made a container: several may share one Docker.
+#: The root directory of the shim that has made a container: several may share one Docker.
 OWNER_LABEL = "skiff.dev/owner"
 logger = logging.getLogger(__name__)
 
@@ -27,13 +27,13 @@ class DockerRecords(RecordFiles):
         self.filters = {"label": [f"{OWNER_LABEL}={root}"]}
 
     def labels(self, record: Record, asked: Mapping[str, str]) -> dict[str, str]:
-        """The labels of a new container: those that the kubelet wants, and ours."""
+        """Returns the labels of a new container: those that the kubelet wants, and ours."""
         if isinstance(record, SandboxRecord):
             return {**asked, **self.owner, records.KIND_LABEL: "sandbox"}
         return {**asked, **self.owner, records.KIND_LABEL: "container", records.SANDBOX_LABEL: record.sandbox_id}
 
     async def listed(self) -> list[str]:
-        """The ids of our containers that Docker has, with or without a record."""
+        """Returns the ids of our containers that Docker has, with or without a record."""
         found = await self._docker.call("GET", "/containers/json", {"all": 1, "filters": json.dumps(self.filters)})
         return [container["Id"] for container in found]
 
@@ -43,7 +43,7 @@ class DockerRecords(RecordFiles):
         self.remove(identity)
 
     async def load(self) -> list[Record]:
-        """Also removes containers without a record: the shim was killed while it created them."""
+        """Loads all records, and removes containers without one, left by a crash during creation."""
         found = await asyncio.to_thread(self.read)
         for identity in set(await self.listed()) - {record.id for record in found}:
             logger.info("removing the incomplete container %s", identity)
@@ -51,7 +51,10 @@ class DockerRecords(RecordFiles):
         return found
 
     async def create_container(self, record: Record, name: str, body: Mapping[str, Any]) -> None:
-        """Also sets the record's id and saves it. A name that an earlier sandbox's container has gets an ending."""
+        """Creates a Docker container, sets the record's ID and saves it.
+
+        The name gets a suffix if a container of an earlier sandbox still uses it.
+        """
         try:
             created = await self._docker.call("POST", "/containers/create", {"name": name}, body=body)
         except RpcError as error:

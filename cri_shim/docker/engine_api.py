@@ -1,4 +1,4 @@
-"""The Docker Engine's HTTP API on its unix socket: JSON calls, long answers, and connections for standard streams.
+"""The Docker Engine's HTTP API on its unix socket: JSON calls, long responses, and connections for standard streams.
 
 https://docs.docker.com/reference/api/engine/
 
@@ -16,7 +16,7 @@ from component_base.rpc import Code, RpcError
 
 CODES = {400: Code.INVALID_ARGUMENT, 404: Code.NOT_FOUND, 409: Code.FAILED_PRECONDITION}
 READ_SIZE = 256 << 10
-#: Creating and starting take long on a busy disk; nothing that is asked for here takes longer.
+#: Creating and starting take long on a busy disk; nothing that is requested here takes longer.
 PATIENCE_SECONDS = 240.0
 Method = Literal["GET", "POST", "DELETE"]
 Parameters = Mapping[str, str | int] | None
@@ -25,17 +25,17 @@ Connection = tuple[asyncio.StreamReader, asyncio.StreamWriter]
 
 
 class Docker:
-    """Raises RpcError with Docker's own message. Paths have no version, so the engine uses its newest."""
+    """A Docker Engine API client. Raises RpcError with Docker's message. Unversioned paths select the newest API."""
 
     def __init__(self, socket: str) -> None:
         """`socket` is the path of the engine's unix socket."""
         self._socket = socket
 
     async def call(self, method: Method, path: str, parameters: Parameters = None, *, body: Any = None) -> Any:
-        """The decoded JSON of the answer; None if it has none."""
+        """Sends a request and returns the decoded JSON response; None if it is empty."""
         content = json.dumps(body).encode() if body is not None else b""
-        answer = await self.raw(method, path, parameters, content, {"Content-Type": "application/json"})
-        return json.loads(answer) if answer else None
+        response = await self.raw(method, path, parameters, content, {"Content-Type": "application/json"})
+        return json.loads(response) if response else None
 
     async def raw(
         self, method: Method, path: str, parameters: Parameters = None, content: bytes = b"", headers: Headers = None
@@ -50,7 +50,7 @@ class Docker:
     async def stream(
         self, method: Method, path: str, parameters: Parameters = None, content: bytes = b"", headers: Headers = None
     ) -> AsyncIterator[bytes]:
-        """Yields the answer's bytes as they come; the first item is empty and says that the answer has begun."""
+        """Yields the response's bytes as they come; the first item is empty and says that the response has begun."""
         reader, writer = await self._request(method, path, parameters, content, headers or {})
         try:
             yield b""
@@ -70,7 +70,7 @@ class Docker:
     async def _request(
         self, method: Method, path: str, parameters: Parameters, content: bytes, headers: Mapping[str, str]
     ) -> Connection:
-        """The connection after the head of a good answer."""
+        """The connection after the head of a good response."""
         version = "1.1" if "Upgrade" in headers else "1.0"
         lines = [
             f"{method} {path}?{urlencode(parameters or {})} HTTP/{version}",

@@ -1,4 +1,4 @@
-"""What `skiff up`, `skiff down` and tests do with Docker while no shim runs. Raises RpcError."""
+"""Docker operations for `skiff up`, `skiff down` and tests, which run without a shim. All raise RpcError."""
 
 import asyncio
 
@@ -12,7 +12,7 @@ GUIDE = '"exec-opts": ["native.cgroupdriver=cgroupfs"] in /etc/docker/daemon.jso
 
 
 async def check_docker(socket: str) -> None:
-    """Raises RpcError if Docker does not answer, or cannot run the pods of our kubelet."""
+    """Checks that Docker responds and uses the cgroupfs driver, as the kubelet requires. Raises RpcError."""
     try:
         about = await Docker(socket).call("GET", "/info")
     except RpcError as error:
@@ -23,7 +23,7 @@ async def check_docker(socket: str) -> None:
 
 
 async def load_into_docker(socket: str, image: BuiltImage) -> bool:
-    """False if Docker has the image already."""
+    """Loads an image into Docker. Returns False if it was already there."""
     images = DockerImages(Docker(socket), "")
     if await images.find(image.name) is not None:
         return False
@@ -32,7 +32,7 @@ async def load_into_docker(socket: str, image: BuiltImage) -> bool:
 
 
 async def end_docker_containers(socket: str, root: str, seconds: float, *, remove: bool) -> None:
-    """Ends all containers of the shim whose root folder is `root`. They have `seconds` to end by themselves."""
+    """Stops all containers of the shim whose root directory is `root`, with a grace period of `seconds`."""
     records = DockerRecords(docker := Docker(socket), root)
     ours = await records.listed()
     stopping = (docker.call("POST", f"/containers/{each}/stop", {"t": int(seconds)}) for each in ours)

@@ -1,4 +1,4 @@
-"""Notices the ends of containers: from Docker's events, and after a gap from the states of all containers."""
+"""Detects container exits from Docker's events, and by inspecting all containers after a disconnect."""
 
 import asyncio
 import json
@@ -31,7 +31,7 @@ class DockerEvents:
         self.connected = asyncio.Event()
 
     async def follow(self) -> None:
-        """Runs for ever. When Docker was away, compares all records with its containers."""
+        """Handles Docker's events until cancelled. After a reconnect, reconciles all records with its containers."""
         delay = RETRY_SECONDS
         while True:
             # Ask for the last second, too, so that no event is missed before Docker begins to send them.

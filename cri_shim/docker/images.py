@@ -18,7 +18,7 @@ from cri_shim.images.registry_types import Credentials, RegistryError
 
 class DockerImages:
     def __init__(self, docker: Docker, pinned: str, root: str = "") -> None:
-        """Kubelets never remove the image `pinned`, nor those that others than the shim with folder `root` use."""
+        """Kubelets never remove the image `pinned`, nor those that others than the shim with directory `root` use."""
         self._docker, self._pinned, self._root = docker, pinned, root
         #: By image id, which is the digest of its config.
         self._configs: dict[str, Mapping[str, Any]] = {}
@@ -46,8 +46,8 @@ class DockerImages:
         return find_image(await self._list(), text)
 
     async def load(self, image: BuiltImage) -> None:
-        answer = await self._docker.raw("POST", "/images/load", {"quiet": 1}, oci_archive(image))
-        for line in answer.splitlines():
+        response = await self._docker.raw("POST", "/images/load", {"quiet": 1}, oci_archive(image))
+        for line in response.splitlines():
             if failure := json.loads(line).get("error"):
                 raise RpcError(Code.UNKNOWN, f"Docker does not take the image {image.name}: {failure}")
 
@@ -78,12 +78,15 @@ class DockerImages:
                 await ignore_missing(self._docker.call("DELETE", f"/images/{name}", {"force": 1}))
 
     async def disk_usage(self) -> tuple[int, int]:
-        """Layers that images share count for each: Docker takes long to tell them apart. It does not count inodes."""
+        """Returns (bytes of all images, 0): Docker does not count inodes.
+
+        Shared layers count once per image, since Docker is slow to deduplicate them.
+        """
         return sum(image["Size"] for image in await self._docker.call("GET", "/images/json")), 0
 
 
 def image_info(listed: Mapping[str, Any], config: Mapping[str, Any], pinned: str) -> ImageInfo:
-    """Docker writes short names (`busybox:1`), the kubelet wants full ones."""
+    """Converts an entry of Docker's image list, expanding short names (`busybox:1`) as the kubelet expects."""
     tags = [str(parse_reference(tag)) for tag in listed.get("RepoTags") or () if "<none>" not in tag]
     digests = [str(parse_reference(name)) for name in listed.get("RepoDigests") or () if "<none>" not in name]
     return ImageInfo(
@@ -99,7 +102,7 @@ def image_info(listed: Mapping[str, Any], config: Mapping[str, Any], pinned: str
 
 
 def registry_auth(credentials: Credentials, domain: str) -> str:
-    """The value of X-Registry-Auth: https://docs.docker.com/reference/api/engine/#authentication"""
+    """Returns the value of X-Registry-Auth: https://docs.docker.com/reference/api/engine/#authentication"""
     fields = {
         "username": credentials.username,
         "password": credentials.password,

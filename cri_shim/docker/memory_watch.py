@@ -26,7 +26,10 @@ class MemoryWatch:
         self._removal = _subscribe(cgroup, "memory.usage_in_bytes", NEVER)
 
     async def killed(self, clock: Clock) -> bool:
-        """Call it once, after the end. A notification may mean a kill or the removal, so we wait for the removal."""
+        """Returns whether an OOM kill happened. Call it once, after the container exits.
+
+        A notification can also mean that the cgroup was removed, so this waits for the removal.
+        """
         count, removed, end = 0, False, clock.monotonic() + MOST_SECONDS
         while True:
             count += _take(self._kills)

@@ -1,6 +1,6 @@
 """Copies a container's output from Docker's log to the log file that kubelets read.
 
-Docker keeps the output itself (`docker logs` shows it), so none is lost while the shim is away. Both logs have the same
+Docker keeps the output itself (`docker logs` shows it), so none is lost while the shim is down. Both logs have the same
 times, which tell a new process where the earlier one ended.
 """
 
@@ -69,12 +69,12 @@ class TerminalParts:
 
 
 def stamped(entry: bytes) -> tuple[int, bytes]:
-    """A log entry's time in nanoseconds, and its text."""
+    """Returns a log entry's time in nanoseconds, and its text."""
     return nanoseconds(entry[: STAMP_SIZE - 1].decode("ascii")), entry[STAMP_SIZE:]
 
 
 def nanoseconds(text: str) -> int:
-    """RFC 3339 in UTC with up to nine digits of fraction, as Docker writes all its times; 0 for its year 1."""
+    """Parses a Docker timestamp (RFC 3339, UTC, up to nine fractional digits) to epoch nanoseconds; 0 for year 1."""
     whole, _, fraction = text.removesuffix("Z").partition(".")
     if whole.startswith("0001-"):
         return 0
@@ -97,11 +97,11 @@ class DockerOutput:
     reopen_log = open
 
     def follow(self) -> None:
-        """Continues after the last line that is in the log."""
+        """Starts copying Docker's log, from after the last line in the CRI log."""
         self._copying = tasks.spawn(self._copy(self._copied_until()), f"output of {self._id[:12]}")
 
     def heard(self, length: int) -> dict[str, int]:
-        """How many bytes of each stream a client knows that has read the log up to this length."""
+        """Returns how many output bytes of each stream are in the first `length` bytes of the log."""
         lines = self._log.lines_until(length)
         return {stream: logged_bytes(lines, stream) for stream in ("stdout", "stderr")}
 
@@ -130,7 +130,7 @@ class DockerOutput:
         except RpcError as error:
             logger.warning("the output of container %s broke off: %s", self._id, error.message)
         if isinstance(cutter, TerminalParts) and not follow and len(cutter.held) > STAMP_SIZE:
-            self._append([("stdout", cutter.held)], since)  # no line break follows the last words
+            self._append([("stdout", cutter.held)], since)  # no line break follows the final output
 
     def _append(self, found: list[tuple[str, bytes]], since: int) -> None:
         entries = ((name, *stamped(entry)) for name, entry in found)
@@ -143,7 +143,8 @@ class DockerOutput:
             seen = self._pieces
             await asyncio.wait([copying], timeout=QUIET_SECONDS)
         if copying is not None:
-            # Docker may be slow, never end this answer, or end it too early. One that does not follow the log has all.
+            # Docker may be slow, never end this response, or end it too early. One that does not follow the log has
+            # all.
             copying.cancel()
             await asyncio.wait([copying])
             await self._copy(self._copied_until(), follow=False)

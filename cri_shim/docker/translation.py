@@ -1,4 +1,4 @@
-"""Says in Docker's terms what an OCI spec says, so that pods get the same on both backends. Pure."""
+"""Translates OCI specs to Docker API requests, so that pods behave the same on both backends. Pure."""
 
 import json
 from collections.abc import Collection, Mapping, Sequence
@@ -8,7 +8,7 @@ from cri_shim.oci.oci_spec import HostDevice
 from cri_shim.records import ContainerRecord, SandboxRecord
 from skiff_pb.cri import runtime_pb2 as cri
 
-#: Docker keeps so much of a container's output for `docker logs` and for a shim that was away.
+#: Docker keeps so much of a container's output for `docker logs` and for a shim that was down.
 LOG_CONFIG = {"Type": "json-file", "Config": {"max-size": "20m", "max-file": "2"}}
 
 
@@ -20,7 +20,8 @@ def create_body(
     all_capabilities: bool = False,
     group_names: Collection[str] = (),
 ) -> dict[str, Any]:
-    """The body of `POST /containers/create`, without image, labels and namespaces. `group_names` are the image's.
+    """Returns the body of `POST /containers/create`, without image, labels and namespaces. `group_names` are the
+    image's.
 
     `given` are the devices, with their paths in the container and their permissions. `all_capabilities` says that this
     host can give every capability, which Docker's privileged mode needs. Raises ValueError for what Docker cannot do.
@@ -62,7 +63,7 @@ def create_body(
 
 
 def group_number(gid: int, names: Collection[str]) -> str:
-    """Docker looks for a group of this name first, even for a number. With zeros in front it is no name."""
+    """Formats a GID for Docker, with leading zeros if it is also a group's name: Docker looks up names first."""
     text = str(gid)
     while text in names:
         text = f"0{text}"
@@ -94,7 +95,7 @@ def mount(given: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def resources(given: Mapping[str, Any]) -> dict[str, Any]:
-    """From a spec's `linux.resources`, also for `POST /containers/ID/update`. Docker has no limits for huge pages."""
+    """Converts OCI `linux.resources` for Docker's create and update requests. Docker cannot limit huge pages."""
     cpu, memory = given.get("cpu", {}), given.get("memory", {})
     named = {
         "CpuShares": cpu.get("shares"),
@@ -111,8 +112,9 @@ def resources(given: Mapping[str, Any]) -> dict[str, Any]:
 def namespaces(
     options: cri.NamespaceOption, sandbox: SandboxRecord | None = None, target: ContainerRecord | None = None
 ) -> dict[str, str]:
-    """Those of a container, which joins its pod's; or without `sandbox` those of the pause container itself, whose
-    network CNI connects.
+    """Returns Docker's namespace modes for a container that joins its pod.
+
+    Without `sandbox`, returns the modes of the pause container, whose network CNI sets up.
     """
     pod = f"container:{sandbox.id}" if sandbox else ""
     processes = {cri.NODE: "host", cri.POD: pod, cri.TARGET: f"container:{target.id}" if target else ""}
@@ -126,5 +128,5 @@ def namespaces(
 
 
 def container_name(pod: cri.PodSandboxMetadata, container: str, attempt: int) -> str:
-    """As `docker ps` has shown the containers of pods since Kubernetes' first versions."""
+    """Returns the traditional `k8s_…` Docker name of a pod's container."""
     return "_".join(["k8s", container, pod.name, pod.namespace, pod.uid, str(attempt)])

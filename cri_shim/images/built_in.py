@@ -6,7 +6,7 @@ nothing must be compiled or downloaded.
 
 `skiff.local/toolbox:latest`: busybox with all its applets, made from the host's static busybox. Shell, wget, nslookup,
 ping and `httpd` for tests and examples, on machines that can pull no image. Its default command is `web 8080`: it
-serves /www, `GET /cgi-bin/hostname` answers with the pod's name, and it ends on SIGTERM.
+serves /www, `GET /cgi-bin/hostname` responds with the pod's name, and it ends on SIGTERM.
 """
 
 import os
@@ -51,14 +51,14 @@ _CODE = {
 
 
 def pause_program(architecture: str) -> bytes:
-    """A complete ELF file for the architecture."""
+    """Returns a complete ELF file for the architecture."""
     if architecture not in MACHINES:
         raise ValueError(f"no pause program for the architecture {architecture}")
     return static_program(bytes.fromhex(_CODE[architecture]) + _DATA, architecture)
 
 
 def static_program(body: bytes, architecture: str) -> bytes:
-    """An ELF file with nothing but `body`: machine code that begins at its first byte, and data."""
+    """Returns an ELF file with nothing but `body`: machine code that begins at its first byte, and data."""
     total = HEADERS + len(body)
     ident = b"\x7fELF\x02\x01\x01".ljust(16, b"\0")
     header = struct.pack(

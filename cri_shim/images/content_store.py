@@ -44,7 +44,7 @@ GC_CONTENT = "containerd.io/gc.ref.content"
 
 
 def chain_ids(diff_ids: Sequence[str]) -> list[str]:
-    """The snapshot names of the layers, each of which includes the layers below it."""
+    """Returns the snapshot names of the layers, each of which includes the layers below it."""
     return list(accumulate(diff_ids, lambda below, diff_id: digest_of(f"{below} {diff_id}".encode())))
 
 
@@ -92,7 +92,7 @@ class ContentStore:
             await asyncio.shield(self._containerd.delete_lease(lease))
 
     async def keep(self, digest: str, lease: str) -> bool:
-        """Whether the content is here, which the lease then protects."""
+        """Adds a blob to a lease, which protects it from garbage collection, and returns whether it is present."""
         await self._protect("content", digest, lease)
         if await self.size(digest) is None:
             return False
@@ -119,9 +119,9 @@ class ContentStore:
 
     async def chunks(self, digest: str, offset: int = 0) -> AsyncIterator[bytes]:
         request = pb.ContentRequest(digest=digest, offset=offset)
-        async for answer in self._containerd.stream(CONTENT, "Read", request):
-            if isinstance(answer, pb.ReadContentResponse):
-                yield answer.data
+        async for response in self._containerd.stream(CONTENT, "Read", request):
+            if isinstance(response, pb.ReadContentResponse):
+                yield response.data
 
     async def read_json(self, digest: str) -> dict[str, Any]:
         loaded = json.loads(await self.read(digest))
@@ -135,7 +135,7 @@ class ContentStore:
         return found.info.size if found is not None else None
 
     async def offset(self, ref: str) -> int:
-        """How many bytes an interrupted write with that name has."""
+        """Returns how many bytes an interrupted write with that name has."""
         request = pb.IngestId(ref=ref)
         found = await ignore_missing(self._containerd.call(CONTENT, "Status", request, pb.StatusResponse))
         return found.status.offset if found is not None else 0
@@ -227,8 +227,10 @@ class ContentStore:
                 media_type=layer.get("mediaType", ""), digest=layer["digest"], size=layer["size"]
             )
             request = pb.ApplyRequest(diff=descriptor, mounts=mounts)
-            answer = await self._containerd.call(DIFF, "Apply", request, pb.ApplyResponse, timeout=1800.0, lease=lease)
-            if answer.applied.digest != diff_id:
+            response = await self._containerd.call(
+                DIFF, "Apply", request, pb.ApplyResponse, timeout=1800.0, lease=lease
+            )
+            if response.applied.digest != diff_id:
                 raise RpcError(Code.DATA_LOSS, f"layer {layer['digest']} unpacks to another content than {diff_id}")
             if self._repair and await self._containerd.has_snapshot(name):
                 await self._repair_layer(name, top_directory(mounts), lease)

@@ -1,7 +1,7 @@
 """Builds images from Dockerfiles with buildah, which does all that Docker does (docs/decisions/0026).
 
-It keeps the layers of earlier builds in a folder of its own. Base images that this node has are taken from containerd,
-others from registries.
+It keeps the layers of earlier builds in a directory of its own. Base images that this node has are taken from
+containerd, others from registries.
 """
 
 import asyncio
@@ -37,12 +37,16 @@ _VARIABLE = re.compile(r"\$(?:\{(\w+)(?::-([^}]*))?\}|(\w+))")
 
 
 class BuildError(Exception):
-    """The text says what to do; buildah's own messages have been printed before."""
+    """An image build failed. The message says what to do; buildah's output has already been printed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Builder:
-    """`folder` keeps earlier builds, `run` what does not outlive a restart. `containerd`: its root folder."""
+    """Builds images with buildah.
+
+    `folder` holds the build cache, `run` the state that does not outlive a restart. `containerd` is containerd's root
+    directory.
+    """
 
     folder: Path
     run: Path
@@ -52,9 +56,9 @@ class Builder:
     async def build(
         self, images: Images, name: str, dockerfile: Path, context: str, given: Sequence[str], options: Sequence[str]
     ) -> list[str]:
-        """The names of the new image in containerd. `given` are the values of `--build-arg`, `options` further flags.
+        """Builds an image, loads it into containerd, and returns its names. Raises BuildError.
 
-        Raises BuildError.
+        `given` holds the `--build-arg` values; `options` are additional flags.
         """
         text = await asyncio.to_thread(dockerfile.read_text)
         bases = {}
@@ -65,17 +69,17 @@ class Builder:
                     # buildah finds an image by its digest if it has some tag of the repository.
                     bases[f"{wanted.name}:{wanted.digest[7:19] or wanted.tag}"] = descriptor
         flags = [f"--file={dockerfile}", *(f"--build-arg={one}" for one in given), *options, context]
-        with tempfile.TemporaryDirectory(prefix="image-") as made:
+        with tempfile.TemporaryDirectory(prefix="image-") as work_dir:
             try:
-                await asyncio.to_thread(self._build, str(parse_reference(name)), bases, flags, Path(made))
+                await asyncio.to_thread(self._build, str(parse_reference(name)), bases, flags, Path(work_dir))
             except BuildError as error:
                 hint = ". Here-documents (`<<`) need buildah 1.35 or newer" if _HERE_DOCUMENT.search(text) else ""
                 raise BuildError(f"{error}{hint}") from None
-            return await images.load(f"{made}/image.tar")
+            return await images.load(f"{work_dir}/image.tar")
 
     @property
     def _caches(self) -> Path:
-        """What `RUN --mount=type=cache` keeps: buildah makes them in the folder for temporary files."""
+        """What `RUN --mount=type=cache` keeps: buildah makes them in the directory for temporary files."""
         return self.folder / "tmp"
 
     def _build(self, name: str, bases: Mapping[str, Obj], flags: Sequence[str], made: Path) -> None:
@@ -149,7 +153,7 @@ class Builder:
 
 
 def named_images(dockerfile: str, given: Mapping[str, str]) -> set[str]:
-    """The images that a Dockerfile begins with or copies from, and the names of its stages among them."""
+    """Returns the images in a Dockerfile's FROM and --from, including references to its own stages."""
     values = {**dict(_ARGUMENT.findall(dockerfile)), **given}
     return {
         _VARIABLE.sub(lambda match: values.get(match[1] or match[3]) or match[2] or "", begun or copied)
@@ -158,7 +162,9 @@ def named_images(dockerfile: str, given: Mapping[str, str]) -> set[str]:
 
 
 def registries_conf(mirrors: Mapping[str, str]) -> str:
-    """The file registries.conf (containers-registries.conf(5)): short names are Docker's, and the node's mirrors."""
+    """Returns the file registries.conf (containers-registries.conf(5)): short names are Docker's, and the node's
+    mirrors.
+    """
     lines = [f'unqualified-search-registries = ["{DEFAULT_DOMAIN}"]']
     for registry, url in mirrors.items():
         place = urlsplit(url)

@@ -18,7 +18,7 @@ EPOCH = "1970-01-01T00:00:00Z"
 
 @dataclass(frozen=True, slots=True)
 class FileEntry:
-    """A regular file, or a symbolic link when `link` is set, or a folder when `content` is None."""
+    """A regular file, or a symbolic link when `link` is set, or a directory when `content` is None."""
 
     path: str
     content: bytes | None = None
@@ -54,10 +54,10 @@ def layer_tar(entries: Sequence[FileEntry]) -> bytes:
         known: set[str] = set()
         for entry in sorted(entries, key=lambda each: each.path):
             name = entry.path.strip("/")
-            for folder in accumulate(name.split("/")[:-1], "{}/{}".format):
-                if folder not in known:
-                    known.add(folder)
-                    _add(archive, folder, tarfile.DIRTYPE, 0o755)
+            for directory in accumulate(name.split("/")[:-1], "{}/{}".format):
+                if directory not in known:
+                    known.add(directory)
+                    _add(archive, directory, tarfile.DIRTYPE, 0o755)
             if name in known:
                 continue
             known.add(name)
@@ -92,13 +92,13 @@ def build_image(
 
 
 def encode_manifest(config: bytes, layers: Sequence[Mapping[str, Any]]) -> bytes:
-    """`layers` are their descriptors."""
+    """Encodes an OCI image manifest from a config and layer descriptors."""
     described = {"mediaType": CONFIG_TYPE, "digest": digest_of(config), "size": len(config)}
     return encode_json({"schemaVersion": 2, "mediaType": MANIFEST_TYPE, "config": described, "layers": layers})
 
 
 def oci_archive(image: BuiltImage) -> bytes:
-    """A tar file in OCI layout with docker-archive's `manifest.json`, which docker, skopeo and ctr can load."""
+    """Returns a tar file in OCI layout with docker-archive's `manifest.json`, which docker, skopeo and ctr can load."""
     manifest, tag = json.loads(image.manifest), image.name.rpartition(":")[2]
     names = {"io.containerd.image.name": image.name, "org.opencontainers.image.ref.name": tag}
     described = {"mediaType": MANIFEST_TYPE, "digest": image.manifest_digest, "size": len(image.manifest)}

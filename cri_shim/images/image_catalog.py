@@ -50,7 +50,7 @@ class ImageInfo:
         return self.digests[0] if self.digests else self.id
 
     def is_loaded_as(self, name: Reference) -> bool:
-        """Whether it was built or loaded under this name: pulled images have a digest of their repository.
+        """Returns whether it was built or loaded under this name: pulled images have a digest of their repository.
 
         Only a tag counts: by its id, anybody could have an image that was pulled with others' credentials.
         """
@@ -58,7 +58,7 @@ class ImageInfo:
 
 
 def choose_platform(index: Mapping[str, Any], architecture: str) -> Mapping[str, Any]:
-    """The first linux entry for the architecture; of several variants the one without a name, or the lowest."""
+    """Returns the first linux entry for the architecture; of several variants the one without a name, or the lowest."""
     if "layers" in index or "config" in index:  # a scanner and this node could see different images under one digest
         raise ValueError("the image's document is both a manifest and an index")
     candidates = []
@@ -86,7 +86,7 @@ def find_image(images: Sequence[ImageInfo], text: str) -> ImageInfo | None:
 
 
 class ImageCatalog:
-    """Reads the names for each call. The content behind a digest never changes, so it is cached."""
+    """Lists and finds containerd's images. Names are read on each call; immutable content is cached by digest."""
 
     def __init__(self, content: ContentStore, architecture: str) -> None:
         self._content, self._architecture = content, architecture
@@ -123,11 +123,11 @@ class ImageCatalog:
     async def remove(self, info: ImageInfo) -> None:
         """Removes all names of the image; containers that use it keep their snapshots."""
         for index, name in enumerate(info.names):
-            # The last removal waits for the garbage collector, so that the space is free when we answer.
+            # The last removal waits for the garbage collector, so that the space is free when we respond.
             await self._content.remove_name(name, sync=index == len(info.names) - 1)
 
     async def descriptor(self, info: ImageInfo) -> dict[str, Any]:
-        """The entry of its manifest in the index of an OCI layout."""
+        """Returns the OCI descriptor of an image's manifest, as listed in the index of an OCI layout."""
         for named in await self._content.names():
             if named.name in info.names:
                 digest, manifest = await self._manifest(named.target.media_type, named.target.digest)

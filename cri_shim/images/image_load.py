@@ -1,4 +1,4 @@
-"""Loads images from files (`docker save`, OCI layouts in a tar or a folder), and images built in memory."""
+"""Loads images from files (`docker save`, OCI layouts in a tar or a directory), and images built in memory."""
 
 import hashlib
 import json
@@ -29,7 +29,7 @@ class ArchiveError(Exception):
 
 
 class TarFiles:
-    """Access by name to the files of a saved image, which is a tar file or, below, a folder in OCI layout."""
+    """Access by name to the files of a saved image, which is a tar file or, below, a directory in OCI layout."""
 
     def __init__(self, archive: tarfile.TarFile) -> None:
         self._archive = archive
@@ -49,7 +49,7 @@ class TarFiles:
 
 
 class FolderFiles:
-    """Never reads files outside of the folder, even if names or links lead there."""
+    """Reads an OCI layout directory. Never reads outside it, even if names or symlinks lead there."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder.resolve()
@@ -69,7 +69,7 @@ ImageFiles = TarFiles | FolderFiles
 
 @contextmanager
 def opened(path: str) -> Iterator[ImageFiles]:
-    """Raises ArchiveError."""
+    """Opens an image tar file or OCI layout directory. Raises ArchiveError."""
     if Path(path).is_dir():
         yield FolderFiles(Path(path))
         return
@@ -207,8 +207,10 @@ def _layout_images(files: ImageFiles, path: str, wanted: str, architecture: str)
     by_name: dict[str, list[Mapping[str, Any]]] = {}
     for entry in entries:
         # A full name, only a tag, or nothing.
-        notes = entry.get("annotations") or {}
-        written = notes.get("io.containerd.image.name") or notes.get("org.opencontainers.image.ref.name") or ""
+        annotations = entry.get("annotations") or {}
+        written = (
+            annotations.get("io.containerd.image.name") or annotations.get("org.opencontainers.image.ref.name") or ""
+        )
         by_name.setdefault(str(written), []).append(entry)
     found = []
     for written, same in by_name.items():

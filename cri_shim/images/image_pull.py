@@ -39,7 +39,7 @@ class ImagePuller:
         self._locks = Locks()
 
     async def pull(self, text: str, credentials: Credentials | None = None) -> str:
-        """The pulled image's id (config digest). Raises ValueError, RegistryError or RpcError."""
+        """Pulls an image and returns its ID (config digest). Raises ValueError, RegistryError or RpcError."""
         # Imported late, with its HTTP client: many nodes never pull.
         from cri_shim.images.registry_client import RegistryClient
 
@@ -53,7 +53,7 @@ class ImagePuller:
                 await client.close()
 
     async def copy(self, source: ImageSource, reference: Reference, loaded: float) -> None:
-        """`loaded`: when the image was loaded on the other node. Raises RegistryError or RpcError."""
+        """Copies an image from another node, where it was loaded at time `loaded`. Raises RegistryError or RpcError."""
         async with self._locks.of(str(reference)), self._content.lease() as lease:
             await self._pull(source, reference, lease, {LOADED_LABEL: str(loaded)})
 

@@ -39,16 +39,16 @@ class Reference:
 
 
 def parse_reference(text: str) -> Reference:
-    """Raises ValueError with one sentence for an invalid reference."""
-    complaint = f"{text!r} is not a valid image reference"
+    """Parses and normalizes an image reference. Raises ValueError."""
+    error_message = f"{text!r} is not a valid image reference"
     rest, _, digest = text.partition("@")
     if (digest and not _DIGEST.match(digest)) or text.endswith("@"):
-        raise ValueError(f"{complaint}: bad digest")
+        raise ValueError(f"{error_message}: bad digest")
     tag = ""
     if ":" in rest.rpartition("/")[2]:
         rest, _, tag = rest.rpartition(":")
         if not _TAG.match(tag):
-            raise ValueError(f"{complaint}: bad tag")
+            raise ValueError(f"{error_message}: bad tag")
     first, separator, remainder = rest.partition("/")
     if separator and ("." in first or ":" in first or first == "localhost" or first != first.lower()):
         domain, repository = first, remainder
@@ -59,9 +59,9 @@ def parse_reference(text: str) -> Reference:
     if domain == DEFAULT_DOMAIN and "/" not in repository:
         repository = f"library/{repository}"
     if not _DOMAIN.match(domain):
-        raise ValueError(f"{complaint}: bad registry name")
+        raise ValueError(f"{error_message}: bad registry name")
     if not _REPOSITORY.match(repository) or len(domain) + len(repository) > 254:
-        raise ValueError(f"{complaint}: bad repository name")
+        raise ValueError(f"{error_message}: bad repository name")
     if not tag and not digest:
         tag = "latest"
     return Reference(domain, repository, tag, digest)
@@ -71,9 +71,9 @@ _PACKING = re.compile(r"(\.(tar|tgz|tbz2?|txz|gz|bz2|xz|zst|oci))+\Z", re.IGNORE
 
 
 def full_name(written: str, wanted: str, path: str) -> str:
-    """The full reference of an image with the name `written` in the file at `path`. Raises ValueError.
+    """Returns the full reference of an image with the name `written` in the file at `path`. Raises ValueError.
 
-    `wanted` is what the user asked for, or "". A name without a tag keeps the tag of the archive. The OCI layout only
+    `wanted` is what the user requested, or "". A name without a tag keeps the tag of the archive. The OCI layout only
     stores the tag (image-spec, annotations: `org.opencontainers.image.ref.name`). Many archives have the same one, so
     it cannot serve as a name.
     """

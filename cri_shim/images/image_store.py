@@ -31,7 +31,7 @@ class Images:
         self.pull = ImagePuller(content, self.architecture, insecure=(), mirrors=mirrors or {}).pull
 
     async def descriptor(self, name: str) -> dict[str, Any] | None:
-        """That of the image's manifest; None if the image is not on this node."""
+        """Returns the OCI descriptor of an image's manifest; None if the image is not on this node."""
         found = await self._catalog.find(name)
         return await self._catalog.descriptor(found) if found is not None else None
 
@@ -39,7 +39,7 @@ class Images:
         return await self.load_built(await asyncio.to_thread(toolbox_image, self.architecture))
 
     async def load_pause(self) -> str:
-        """For containerd's own CRI plugin, which would otherwise pull its pause image."""
+        """Loads the built-in pause image for containerd's own CRI plugin, which would otherwise pull one."""
         return await self.load_built(pause_image(self.machine))
 
     async def remove(self, name: str) -> bool:
@@ -52,7 +52,7 @@ class Images:
 
 @asynccontextmanager
 async def open_images(containerd: str, mirrors: Mapping[str, str] | None = None) -> AsyncIterator[Images]:
-    """`mirrors`: the URL to use for a registry, by its host."""
+    """Connects to containerd's image store. `mirrors` maps registry hosts to mirror URLs."""
     channel = Http2Channel(containerd, max_message_bytes=RUNTIME_MESSAGE_BYTES)
     try:
         yield Images(Containerd(channel, NAMESPACE), mirrors)

@@ -1,7 +1,7 @@
-"""Finds images that no registry has on other nodes, through their kubelets, and copies them.
+"""Copies images that no registry has from other nodes, through their kubelets.
 
-Only control planes and nodes with the role `image-source` are asked, which no node can give itself. Otherwise whoever
-holds one node could have his programs run on all others.
+Only control-plane nodes and nodes with the role `image-source` are queried; a node cannot give itself these roles.
+Otherwise one compromised node could run its code on all others.
 """
 
 import asyncio
@@ -30,7 +30,7 @@ from kubeclient.views import NodeWithKubelet
 logger = logging.getLogger(__name__)
 SOURCES = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/image-source")
 MOST_SOURCES = "10"
-#: Seconds for the apiserver, then for all nodes together: those that are away are passed over.
+#: Seconds for the apiserver, then for all nodes together: unreachable nodes are skipped.
 PATIENCE = 3.0
 
 
@@ -71,11 +71,11 @@ async def copy_newer(flags: Mapping[str, Any], puller: ImagePuller, image: Refer
 
     try:
         config = await asyncio.to_thread(KubeConfig.load, flags["kubeconfig"])
-        authority = await asyncio.to_thread(Path(flags["kubelet-certificate-authority"]).read_bytes)
+        ca_bundle = await asyncio.to_thread(Path(flags["kubelet-certificate-authority"]).read_bytes)
         query = {"fieldSelector": f"metadata.name!={flags['hostname-override']}", "limit": MOST_SOURCES}
         async with asyncio.timeout(PATIENCE), RestClient(config) as api:
             found = [await api.get("/api/v1/nodes", {"labelSelector": label, **query}) for label in SOURCES]
-        trust = replace(config, ca=authority, others=None, tls_server_name=None)
+        trust = replace(config, ca=ca_bundle, others=None, tls_server_name=None)
         servers = {convert(node, NodeWithKubelet).server for listed in found for node in listed["items"]}
         clients += [RestClient(replace(trust, server=server)) for server in servers if server]
         offers = [offer for offer in await asyncio.gather(*map(ask, clients)) if offer is not None]

@@ -27,7 +27,7 @@ _CHALLENGE = re.compile(r'([A-Za-z]+)="([^"]*)"')
 
 
 class RegistryClient:
-    """For one repository with one set of credentials; the bearer token is fetched when it is first needed."""
+    """A registry client for one repository and one set of credentials. Fetches the bearer token on first use."""
 
     def __init__(
         self, reference: Reference, credentials: Credentials | None, insecure: Sequence[str], mirrors: Mapping[str, str]

@@ -17,7 +17,7 @@ INDEX_TYPES = (MANIFEST_TYPES[0], MANIFEST_TYPES[2])
 
 
 class RegistryError(Exception):
-    """The registry has failed or refused; `not_found` and `denied` mark the two common cases."""
+    """The registry request failed or was denied; `not_found` and `denied` mark the two common cases."""
 
     def __init__(self, message: str, *, not_found: bool = False, denied: bool = False) -> None:
         super().__init__(message)

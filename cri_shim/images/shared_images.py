@@ -1,7 +1,7 @@
-"""Images that no registry has, between nodes: gives ours to others, and has theirs copied.
+"""Shares locally built or loaded images between nodes.
 
-Others ask through the kubelet, which knows who may. They get only what was built or loaded here: who may have an image
-of a registry is decided there.
+Other nodes' requests go through the kubelet, which authorizes them. Pulled images are never served: their registry
+decides who may have them.
 """
 
 import json
@@ -17,7 +17,7 @@ from skiff_pb.images import shared_pb2 as shared
 
 
 class SharedImages:
-    """`flags` are those of the shim; without --kubeconfig, other nodes are not asked."""
+    """Serves local images to other nodes, and fetches theirs if the shim's `flags` include --kubeconfig."""
 
     def __init__(
         self, images: ImageCatalog, content: ContentStore, puller: ImagePuller, flags: Mapping[str, Any]
@@ -25,7 +25,7 @@ class SharedImages:
         self._images, self._content, self._puller, self._flags = images, content, puller, flags
 
     async def copy_newer(self, image: Reference, than: float) -> bool:
-        """Whether another node had this image since a later time than `than`, when ours was loaded; it is copied."""
+        """Copies an image from another node that loaded it after time `than`. Returns whether it did."""
         if not self._flags["kubeconfig"]:
             return False
         from cri_shim.images import other_nodes  # it takes 9 MB, and few nodes need it

@@ -27,15 +27,15 @@ def find_parser() -> str | None:
 
 
 def load_default() -> str:
-    """The profile's name if the kernel has loaded it; "" if that failed, with the reason in the log."""
+    """Loads the default AppArmor profile and returns its name. On failure, logs the reason and returns ""."""
     parser = find_parser()
     if parser is None:
         logger.warning("containers run without an AppArmor profile: apparmor_parser is not installed")
         return ""
     command, profile = [parser, "--replace", "--skip-cache"], PROFILE.read_bytes()
-    answer = subprocess.run(command, input=profile, capture_output=True, check=False, timeout=TIMEOUT)
-    if answer.returncode:
-        reason = answer.stderr.decode(errors="replace").strip()
+    result = subprocess.run(command, input=profile, capture_output=True, check=False, timeout=TIMEOUT)
+    if result.returncode:
+        reason = result.stderr.decode(errors="replace").strip()
         logger.warning("containers run without an AppArmor profile, which cannot be loaded: %s", reason)
         return ""
     return NAME

@@ -12,7 +12,7 @@ class HostTraits:
 
     cgroup_version: int = 1
     systemd_cgroup: bool = False
-    #: Options of the host's cgroup file system that a further mount of it would end.
+    #: Options of the host's cgroup file system that another mount of it would reset.
     cgroup_options: tuple[str, ...] = ()
     architecture: str = "x86_64"
     capabilities: frozenset[str] = frozenset()
@@ -31,7 +31,7 @@ class HostTraits:
 
 
 def oom_score_adj(wanted: int, traits: HostTraits) -> int:
-    """Without CAP_SYS_RESOURCE the kernel refuses to go below the caller's own value, so we do not ask."""
+    """Clamps an oom_score_adj: without CAP_SYS_RESOURCE, the kernel rejects values below the shim's own."""
     return wanted if traits.oom_score_floor is None else max(wanted, traits.oom_score_floor)
 
 

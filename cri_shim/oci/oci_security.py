@@ -41,7 +41,8 @@ def _rules() -> Mapping[str, Any]:
 
 
 def default_profile(capabilities: Collection[str], architecture: str) -> dict[str, Any]:
-    """The `linux.seccomp` part of an OCI spec: system calls that a container may use. All others fail with EPERM.
+    """Returns the `linux.seccomp` part of an OCI spec: system calls that a container may use. All others fail with
+    EPERM.
 
     `seccomp.json` has them in the format of Docker's profile, but names architectures as uname does. Names that the
     installed libseccomp does not know are ignored by runc.
@@ -66,10 +67,10 @@ def default_profile(capabilities: Collection[str], architecture: str) -> dict[st
 
 
 def capabilities(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> dict[str, list[str]]:
-    """The five capability sets, without capabilities that this process itself lacks and cannot pass on."""
-    asked, chosen = context.capabilities, set(DEFAULT_CAPABILITIES)
-    drop, ambient = _names(asked.drop_capabilities), _names(asked.add_ambient_capabilities)
-    add = _names(asked.add_capabilities) | ambient
+    """Returns the five capability sets, without capabilities that this process itself lacks and cannot pass on."""
+    requested, chosen = context.capabilities, set(DEFAULT_CAPABILITIES)
+    drop, ambient = _names(requested.drop_capabilities), _names(requested.add_ambient_capabilities)
+    add = _names(requested.add_capabilities) | ambient
     if "CAP_ALL" in drop:
         chosen = set()
     elif "CAP_ALL" in add:
@@ -92,7 +93,7 @@ def seccomp(
     traits: HostTraits,
     read_profile: Callable[[str], str],
 ) -> dict[str, Any]:
-    """The part of a spec's `linux`, empty for unconfined. Raises ValueError if this host does not support it."""
+    """Returns the seccomp entry for an OCI spec's `linux`; empty for Unconfined. Raises ValueError if unsupported."""
     profile = context.seccomp
     if context.privileged or not context.HasField("seccomp") or profile.profile_type == cri.SecurityProfile.Unconfined:
         return {}
@@ -111,21 +112,25 @@ def seccomp(
 
 
 def apparmor(context: cri.LinuxContainerSecurityContext, traits: HostTraits) -> str:
-    """The profile's name, "" for unconfined. Raises ValueError for a profile that this host does not support."""
-    asked = context.apparmor.profile_type if context.HasField("apparmor") else None
-    if asked == cri.SecurityProfile.Unconfined:
+    """Returns the profile's name, "" for unconfined. Raises ValueError for a profile that this host does
+    not support.
+    """
+    profile_type = context.apparmor.profile_type if context.HasField("apparmor") else None
+    if profile_type == cri.SecurityProfile.Unconfined:
         return ""
-    if asked == cri.SecurityProfile.Localhost and traits.apparmor:
+    if profile_type == cri.SecurityProfile.Localhost and traits.apparmor:
         return context.apparmor.localhost_ref
-    if asked is not None and not traits.apparmor:
+    if profile_type is not None and not traits.apparmor:
         raise ValueError("apparmor is not supported")
-    if asked is not None and not traits.apparmor_default and not context.privileged:
+    if profile_type is not None and not traits.apparmor_default and not context.privileged:
         raise ValueError("the runtime's default AppArmor profile is not loaded")
     return "" if context.privileged else traits.apparmor_default
 
 
 def own_users(options: cri.NamespaceOption, traits: HostTraits) -> dict[str, Any]:
-    """The part of a spec's `linux`, empty for the host's users. Raises ValueError for those that it cannot have."""
+    """Returns the ID mappings for an OCI spec's `linux`; empty without a user namespace. Raises ValueError if
+    unsupported.
+    """
     if options.userns_options.mode == cri.NODE or not options.HasField("userns_options"):
         return {}
     if options.userns_options.mode != cri.POD:

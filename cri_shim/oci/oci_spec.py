@@ -66,8 +66,8 @@ def sandbox_spec(
     read_profile: Callable[[str], str],
     userns: str = "",
 ) -> dict[str, Any]:
-    """The spec of the pause container, which keeps the pod's namespaces and runs no user code. `netns` and `userns` are
-    the files of namespaces that are there already.
+    """Returns the spec of the pause container, which keeps the pod's namespaces and runs no user code. `netns` and
+    `userns` are the files of namespaces that are there already.
     """
     context = config.linux.security_context
     options = context.namespace_options
@@ -124,7 +124,9 @@ def sandbox_spec(
 
 
 def sandbox_sysctls(config: cri.PodSandboxConfig) -> dict[str, str]:
-    """The pod's own sysctls, and two that allow non-root containers to use low ports and ping, as in containerd."""
+    """Returns the pod's own sysctls, and two that allow non-root containers to use low ports and ping, as in
+    containerd.
+    """
     sysctls = dict(config.linux.sysctls)
     options = config.linux.security_context.namespace_options
     if options.network != NODE:
@@ -206,7 +208,7 @@ def process_args(config: cri.ContainerConfig, image: Mapping[str, Any]) -> list[
 
 
 def environment(config: cri.ContainerConfig, image: Mapping[str, Any], hostname: str) -> list[str]:
-    """The last value of a name counts, but the name keeps its first position."""
+    """Merges default, image and container environment variables. The last value wins, at the name's first position."""
     base = [DEFAULT_PATH, *(["TERM=xterm"] if config.tty else []), *([f"HOSTNAME={hostname}"] if hostname else [])]
     entries = dict(entry.partition("=")[::2] for entry in (*base, *(image.get("Env") or [])))
     for pair in config.envs:
@@ -258,7 +260,7 @@ def _base_mounts(*, privileged: bool, cgroup: bool) -> list[dict[str, Any]]:
 def _mounts(inputs: ContainerInputs, traits: HostTraits) -> list[dict[str, Any]]:
     """Base mounts, then the shim's and the pod's; a pod's mount replaces others at the same path."""
     context = inputs.config.linux.security_context
-    asked = {mount.container_path.rstrip("/") or "/" for mount in inputs.config.mounts}
+    pod_targets = {mount.container_path.rstrip("/") or "/" for mount in inputs.config.mounts}
     base = _base_mounts(privileged=context.privileged, cgroup=True)
     if context.privileged:
         # Without a cgroup namespace, the kernel takes the options of this mount for the whole host.
@@ -267,12 +269,12 @@ def _mounts(inputs: ContainerInputs, traits: HostTraits) -> list[dict[str, Any]]
     mapped = mappings(users.uids, users.gids)
     mounts = [_pod_mount(mount, inputs.image_mounts) for mount in inputs.config.mounts]
     for bind in inputs.binds:
-        if bind.target not in asked:
+        if bind.target not in pod_targets:
             access = "ro" if bind.readonly else "rw"
             mounts.append(_mount(bind.source, bind.target, "rbind", "rprivate", access, kind="bind") | mapped)
     # Parents before children, so that no mount hides another one below it: a pod's /etc keeps our resolv.conf.
     mounts.sort(key=lambda each: each["destination"].rstrip("/").count("/"))
-    return [mount for mount in base if mount["destination"] not in asked] + mounts
+    return [mount for mount in base if mount["destination"] not in pod_targets] + mounts
 
 
 def _pod_mount(mount: cri.Mount, image_mounts: Mapping[str, str]) -> dict[str, Any]:
@@ -287,9 +289,9 @@ def _pod_mount(mount: cri.Mount, image_mounts: Mapping[str, str]) -> dict[str, A
             raise ValueError(f"mount {mount.container_path}: recursive_read_only allows no propagation of mounts")
         options.append("rro")
     options.append("ro" if mount.readonly or mount.image.image else "rw")
-    made = _mount(source, mount.container_path, *options, kind="bind")
+    entry = _mount(source, mount.container_path, *options, kind="bind")
     # The kernel cannot map the users of an overlay as a whole.
-    return made if mount.image.image else made | mappings(mount.uidMappings, mount.gidMappings)
+    return entry if mount.image.image else entry | mappings(mount.uidMappings, mount.gidMappings)
 
 
 def _annotations(kind: str, sandbox_id: str, sandbox: cri.PodSandboxConfig) -> dict[str, str]:
@@ -304,7 +306,9 @@ def _annotations(kind: str, sandbox_id: str, sandbox: cri.PodSandboxConfig) -> d
 
 
 def apply_edits(spec: dict[str, Any], edits: Iterable[Edits]) -> None:
-    """Each entry is a `containerEdits`; its device nodes have type, major and minor. Unknown parts are ignored."""
+    """Applies CDI containerEdits to an OCI spec, ignoring unknown parts. Device nodes must have type,
+    major and minor.
+    """
     process, linux = spec["process"], spec["linux"]
     for one in edits:
         for line in one.get("env") or ():

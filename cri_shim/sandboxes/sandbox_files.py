@@ -14,7 +14,7 @@ SHM_SIZE = 64 << 20
 
 
 def resolver_text(config: cri.DNSConfig) -> str | None:
-    """The resolv.conf for the pod's DNS settings; None if it uses the host's."""
+    """Returns the resolv.conf for the pod's DNS settings; None if it uses the host's."""
     lines = []
     if config.searches:
         lines.append(f"search {' '.join(config.searches)}")
@@ -56,7 +56,7 @@ def remove(settings: ShimSettings, sandbox_id: str) -> None:
 
 
 def binds(settings: ShimSettings, sandbox_id: str, config: cri.PodSandboxConfig, *, readonly: bool) -> list[BindMount]:
-    """The mounts that the shim adds to each container of the sandbox."""
+    """Returns the mounts that the shim adds to each container of the sandbox."""
     root = settings.sandbox_root(sandbox_id)
     mounts = [
         BindMount(os.path.join(root, name), f"/etc/{name}", readonly) for name in ("hostname", "hosts", "resolv.conf")

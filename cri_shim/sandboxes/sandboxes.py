@@ -28,7 +28,7 @@ PROTOCOLS = {cri.TCP: "tcp", cri.UDP: "udp", cri.SCTP: "sctp"}
 
 
 def cni_attachment(record: SandboxRecord, config: cri.PodSandboxConfig) -> Attachment:
-    """The pod's data for CNI plugins, under the names that all runtimes use."""
+    """Returns the pod's data for CNI plugins, under the names that all runtimes use."""
     metadata = config.metadata
     args = {
         "IgnoreUnknown": "1",
@@ -147,7 +147,7 @@ class Sandboxes:
             self._core.store.sandboxes[record.id] = record
 
     async def stop(self, sandbox_id: str) -> None:
-        """Idempotent. The caller must have stopped the containers."""
+        """Stops a sandbox and tears down its network. Idempotent. The caller must have stopped its containers."""
         record = self._core.store.sandbox(sandbox_id)
         async with self._core.store.running(record.id).lock:
             try:

@@ -55,7 +55,10 @@ class ContainerOutput:
 
 
 class ContainerIO:
-    """With `greet`, the first client also gets earlier output: `kubectl run -i` attaches after the start."""
+    """Connects a container's stdio FIFOs to its log file and to attached clients.
+
+    With `greet`, the first client also gets earlier output: `kubectl run -i` attaches after the start.
+    """
 
     def __init__(
         self, folder: str, clock: Clock, *, stdin: bool, tty: bool, log_path: str, log_own: int = 3, greet: bool = False
@@ -103,13 +106,15 @@ class ContainerIO:
             stream.spool.note(len(stream.framer.pending))
 
     def subscribe(self, heard: int = -1) -> Subscriber:
-        """`heard`: how far the client has read the log already, in bytes; kubectl does so since 1.36."""
+        """Attaches a client to the output. `heard` is the number of log bytes it has read, as kubectl does
+        since 1.36.
+        """
         subscriber = Subscriber(self._apply_backpressure)
         if self._greets:
             self._greets = False
             unfinished = ((one.name, one.framer.pending) for one in self._readers.values())
-            said = groupby([*self._log.said_after(max(heard, 0)), *unfinished], key=itemgetter(0))
-            earlier = [(name, b"".join(text for _, text in pieces)) for name, pieces in said]
+            by_stream = groupby([*self._log.said_after(max(heard, 0)), *unfinished], key=itemgetter(0))
+            earlier = [(name, b"".join(text for _, text in pieces)) for name, pieces in by_stream]
             for item in [one for one in earlier if one[1]][-EARLY_PIECES:]:
                 subscriber.put(item)
         if self._readers:
@@ -170,7 +175,9 @@ class ContainerIO:
             logger.debug("output of %s still open after the container's end", self._folder)
 
     def close(self, *, remove: bool = False) -> None:
-        """An unfinished line is kept for the shim's next start; with `remove` it is written now."""
+        """Closes the FIFOs and the log. A partial line is kept for the shim's next start; with `remove` it is written
+        now.
+        """
         self._drop_slow_subscribers()
         for descriptor in list(self._readers):
             self._finish(descriptor, to_be_continued=not remove)

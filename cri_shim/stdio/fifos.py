@@ -25,7 +25,7 @@ def make_fifo(*paths: str) -> None:
 def open_reader(path: str) -> int:
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
     with contextlib.suppress(OSError):
-        # Above the user's limit the kernel refuses, and the default size is used.
+        # Above the user's limit the kernel rejects, and the default size is used.
         fcntl.fcntl(descriptor, fcntl.F_SETPIPE_SZ, PIPE_SIZE)
     return descriptor
 
@@ -63,7 +63,9 @@ class FifoReader(_End):
         super().__init__(open_reader(path))
 
     async def read(self) -> bytes:
-        """The next bytes, empty at the end. Waits for the first writer; its absence does not count as the end."""
+        """Returns the next bytes, empty at the end. Waits for the first writer; its absence does not count
+        as the end.
+        """
         while self._descriptor >= 0:
             await self._ready(write=False)
             if self._descriptor >= 0:
@@ -73,7 +75,7 @@ class FifoReader(_End):
 
 
 class FifoWriter(_End):
-    """Opened for reading and writing, so that opening neither blocks nor fails before the other side exists."""
+    """The write end of a FIFO. Opened read-write, so that opening neither blocks nor fails without a reader."""
 
     def __init__(self, path: str) -> None:
         super().__init__(os.open(path, os.O_RDWR | os.O_NONBLOCK | os.O_CLOEXEC))
@@ -93,7 +95,7 @@ class FifoWriter(_End):
 
 @dataclass(frozen=True, slots=True)
 class ExecStreams:
-    """One process's folder, whose name tells its container. A stream that the process does not have is empty."""
+    """The FIFO paths of an exec process, in a directory named after its container. Absent streams are ""."""
 
     directory: str
     stdin: str = ""
@@ -102,7 +104,9 @@ class ExecStreams:
 
     @classmethod
     def planned(cls, state: str, container_id: str, exec_id: str, *, stdin: bool, tty: bool) -> "ExecStreams":
-        """Nothing is made yet. `state` is the folder of `ShimSettings`."""
+        """Returns the FIFO paths for a new exec process, without creating them. `state` is the shim's
+        state directory.
+        """
         # containerd's shim starts the process and then fails if one of its outputs has no FIFO.
         names = {"stdin": stdin, "stdout": True, "stderr": not tty}
         directory = os.path.join(state, "exec", f"{container_id}.{exec_id}")
@@ -110,7 +114,7 @@ class ExecStreams:
 
     @classmethod
     def existing(cls, state: str) -> "list[ExecStreams]":
-        """Those that an earlier process of ours has left."""
+        """Returns the exec FIFOs that are left from before a shim restart."""
         folder = os.path.join(state, "exec")
         found = [os.path.join(folder, name) for name in os.listdir(folder)] if os.path.isdir(folder) else []
         return [cls._named(directory, os.listdir(directory)) for directory in found]

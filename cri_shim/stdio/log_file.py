@@ -21,19 +21,19 @@ _ENTRY = re.compile(rb"^\S+ (stdout|stderr) ([FP]) (.*)\n", re.MULTILINE)
 
 
 def timestamp(nanoseconds: int) -> bytes:
-    """UTC, RFC 3339, always nine digits of fraction."""
+    """Formats epoch nanoseconds as RFC 3339 in UTC, with nine fractional digits."""
     seconds, fraction = divmod(nanoseconds, 1_000_000_000)
     return b"%04d-%02d-%02dT%02d:%02d:%02d.%09dZ" % (*time.gmtime(seconds)[:6], fraction)
 
 
 def entries(lines: bytes) -> Iterator[tuple[str, bytes]]:
-    """The stream and the output of each whole line. If somebody has emptied the log, old positions are within lines."""
+    """Yields (stream, output) for each complete CRI log line. After a truncation, old offsets may fall mid-line."""
     for name, kind, text in _ENTRY.findall(lines):
         yield name.decode(), text + b"\n" * (kind == b"F")
 
 
 def logged_bytes(lines: bytes, stream: str) -> int:
-    """How many bytes of a stream's output these log lines contain."""
+    """Returns how many bytes of a stream's output these log lines contain."""
     return sum(len(text) for name, text in entries(lines) if name == stream)
 
 
@@ -61,7 +61,7 @@ class LogFramer:
         return b"".join(output)
 
     def end(self, now_ns: int) -> bytes:
-        """The unfinished line, if the stream ends without a newline."""
+        """Returns the unfinished line, if the stream ends without a newline."""
         rest, self.pending = self.pending, b""
         return log_line(self._stream.decode(), now_ns, rest) if rest else b""
 
@@ -73,10 +73,10 @@ class LogFramer:
 
 
 class LogFile:
-    """Without a path, the container has no log.
+    """A container's CRI log file. With an empty path, output is discarded.
 
-    The kubelet creates the last `own` parts of the path. Some pods may write into the folder of all logs, so none of
-    these parts may be a link: otherwise such a pod could redirect the output to any file.
+    The kubelet creates the last `own` path components. None may be a symlink: a pod that can write to the log directory
+    could otherwise redirect output to any file.
     """
 
     def __init__(self, path: str, own: int = 3) -> None:
@@ -84,7 +84,7 @@ class LogFile:
         self._file, self._is_full = -1, False
 
     def open(self) -> None:
-        """Called again after the kubelet has renamed the file."""
+        """Opens the log, or reopens it after the kubelet has rotated it."""
         if not self.path:
             return
         previous = self._file
@@ -113,7 +113,9 @@ class LogFile:
         self._is_full = bool(view)
 
     def lines_after(self, length: int) -> bytes:
-        """The lines since the log had this length. Removes a partial line at which an earlier process was killed."""
+        """Returns the lines since the log had this length. Removes a partial line at which an earlier process was
+        killed.
+        """
         if self._file < 0 or self.length <= length:
             return b""
         written = os.pread(self._file, self.length - length, length)
@@ -122,7 +124,7 @@ class LogFile:
         return whole
 
     def said_after(self, length: int, most: int = 64 << 10) -> list[tuple[str, bytes]]:
-        """Streams and output, for a client that has read `length` bytes of the log; only the last ones of many."""
+        """Returns the (stream, output) entries after offset `length`, limited to the last `most` bytes of the log."""
         if self._file < 0:
             return []
         start = max(length, self.length - most)
@@ -130,12 +132,12 @@ class LogFile:
         return list(entries(lines if start == length else lines[lines.find(b"\n") + 1 :]))
 
     def lines_until(self, length: int) -> bytes:
-        """The whole lines among the first `length` bytes."""
+        """Returns the whole lines among the first `length` bytes."""
         begun = os.pread(self._file, length, 0) if self._file >= 0 else b""
         return begun[: begun.rfind(b"\n") + 1]
 
     def last_entry(self) -> tuple[bytes, int]:
-        """The last whole line, and the time of the last change in nanoseconds."""
+        """Returns the last whole line, and the time of the last change in nanoseconds."""
         if self._file < 0:
             return b"", 0
         length = self.length
@@ -168,7 +170,7 @@ class LogSpool:
         self._end = HEAD.size
 
     def open(self) -> bytes:
-        """The bytes that an earlier process took from the pipe and did not log."""
+        """Returns the bytes that an earlier process took from the pipe and did not log."""
         if not self._log.path:
             return b""
         self._file = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -182,7 +184,7 @@ class LogSpool:
         return taken[logged_bytes(self._log.lines_after(log_length), self._stream) :]
 
     def take(self, pipe: int) -> bytes:
-        """The pipe's next bytes, empty at its end. Raises BlockingIOError if there are none yet."""
+        """Returns the pipe's next bytes, empty at its end. Raises BlockingIOError if there are none yet."""
         if self._file >= 0:
             try:
                 size = os.splice(pipe, self._file, READ_SIZE, offset_dst=self._end)

@@ -37,7 +37,7 @@ Sink = Callable[[bytes], Awaitable[None]]
 
 
 async def discard(data: bytes) -> None:
-    """For output that nobody wants."""
+    """Discards output that the client did not request."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,9 @@ class WantedChannels:
 
 @dataclass(slots=True)
 class CommandChannels:
-    """Reading returns empty bytes or None at the end; writers are None if the request did not ask for them."""
+    """The streams of one exec or attach session. Reads return empty bytes or None at EOF; unrequested
+    writers are None.
+    """
 
     stdin: Callable[[], Awaitable[bytes]] | None = None
     stdout: Sink | None = None
@@ -71,8 +73,9 @@ class CommandChannels:
             await ((self.stdout if stream == "stdout" else self.stderr) or discard)(data)
 
     async def wait_said(self, copying: Collection[asyncio.Task[None]], seconds: float) -> None:
-        """Waits for the tasks that `say` the rest of an ended process's output. A background process may keep that
-        open, so they get only `seconds`; but the time that a slow client takes does not count.
+        """Waits for the tasks that copy an exited process's remaining output.
+
+        A background process may keep the pipe open, so they get only `seconds`, excluding time spent on a slow client.
         """
         for _ in range(100):
             if not (await asyncio.wait(copying, timeout=seconds / 100))[1]:
@@ -88,8 +91,8 @@ class CommandChannels:
                     await self.spoken.wait()
 
     def ends_with_input(self, config: cri.ContainerConfig) -> bool:
-        """Whether a client that has attached leaves when its input ends, as with containerd: `kubectl run -i` returns,
-        and the container waits for the next one. Otherwise the container's own input ends.
+        """Returns whether a client that has attached leaves when its input ends, as with containerd: `kubectl run -i`
+        returns, and the container waits for the next one. Otherwise the container's own input ends.
         """
         return self.stdin is not None and config.stdin and (config.tty or not config.stdin_once)
 
@@ -106,7 +109,7 @@ class CommandChannels:
 
 
 def status_bytes(exit_code: int, failure: str | None, version: str) -> bytes:
-    """The last message on the error channel, in the format of the protocol version."""
+    """Returns the last message on the error channel, in the format of the protocol version."""
     structured = version.startswith(("v4", "v5"))
     text, status = "", dict[str, object](metadata={}, status="Success")
     if failure is not None:
@@ -121,7 +124,7 @@ def status_bytes(exit_code: int, failure: str | None, version: str) -> bytes:
 
 
 def put_resize(queue: asyncio.Queue[tuple[int, int]], message: Any) -> None:
-    """Ignores what is no size. A full queue loses its oldest one."""
+    """Queues a terminal resize message, unless it is invalid. A full queue drops its oldest entry."""
     width, height = (message.get(name) if isinstance(message, dict) else None for name in ("Width", "Height"))
     if isinstance(width, int) and isinstance(height, int) and 0 < width < 65536 and 0 < height < 65536:
         put_newest(queue, (width, height))
@@ -130,8 +133,8 @@ def put_resize(queue: asyncio.Queue[tuple[int, int]], message: Any) -> None:
 async def spdy_channels(session: SpdySession, wanted: WantedChannels, version: str) -> CommandChannels:
     """Waits until the client has opened all streams that the request announced."""
     stderr, resize = wanted.stderr and not wanted.tty, wanted.tty and version in SPDY_VERSIONS[:2]
-    asked = {"error": True, "stdin": wanted.stdin, "stdout": wanted.stdout, "stderr": stderr, "resize": resize}
-    expected = {name for name, is_asked in asked.items() if is_asked}
+    requested = {"error": True, "stdin": wanted.stdin, "stdout": wanted.stdout, "stderr": stderr, "resize": resize}
+    expected = {name for name, is_requested in requested.items() if is_requested}
     streams: dict[str, SpdyStream] = {}
     async with asyncio.timeout(STREAM_CREATION_TIMEOUT):
         while expected - streams.keys():

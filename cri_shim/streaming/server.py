@@ -89,7 +89,7 @@ class StreamingServer:
     def issue(
         self, kind: str, target: str, wanted: WantedChannels, command: Sequence[str] = (), ports: Sequence[int] = ()
     ) -> str:
-        """The URL for this one request. Raises RpcError."""
+        """Returns a single-use streaming URL for a request. Raises RpcError."""
         now = self._clock.monotonic()
         for token in [token for token, ticket in self._tickets.items() if ticket.expires <= now]:
             del self._tickets[token]
@@ -155,10 +155,12 @@ class StreamingServer:
 
     async def _spdy(self, head: StreamHead, ticket: Ticket, wire: ConnectionPipe) -> None:
         known = ("portforward.k8s.io",) if ticket.kind == "portforward" else SPDY_VERSIONS
-        asked = [name.strip() for name in head.headers.get("x-stream-protocol-version", "").split(",") if name.strip()]
-        version = next((name for name in known if name in asked), known[-1] if not asked else None)
+        offered = [
+            name.strip() for name in head.headers.get("x-stream-protocol-version", "").split(",") if name.strip()
+        ]
+        version = next((name for name in known if name in offered), known[-1] if not offered else None)
         if version is None:
-            await _refuse(wire, 403, f"none of the stream protocols {', '.join(asked)} is known")
+            await _refuse(wire, 403, f"none of the stream protocols {', '.join(offered)} is known")
             return
         await wire.send(
             f"HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: SPDY/3.1\r\n"

@@ -207,7 +207,7 @@ class Reader:
         return [name for name, _, flags in self._walk_page(self._root, 0) if flags & _IS_BUCKET]
 
     def items(self, bucket: bytes) -> Iterator[tuple[bytes, memoryview]]:
-        """Sorted by key; empty if there is no such bucket."""
+        """Yields a bucket's (key, value) pairs in key order; nothing if the bucket does not exist."""
         for name, value, flags in self._walk_page(self._root, 0):
             if name == bucket and flags & _IS_BUCKET:
                 root = _BUCKET.unpack_from(value)[0]

@@ -69,7 +69,7 @@ class Image(Writer):
         self._space.unpin()
 
     def prepare(self) -> Iterator[None]:
-        """Yields every few milliseconds; `size` and `chunks` are available when it has ended."""
+        """Computes the file layout, yielding every few milliseconds. Afterwards `size` and `chunks` are available."""
         runs: list[list[KeyRecord]] = []
         older = (record if record.mod < self._compacted else None for record in self._live)
         source = itertools.chain(older, overwritten(self._space, self._log, self._compacted))

@@ -1,1 +1,1 @@
-"""The outside of a member: flags and settings, certificates, the services of etcd's API, pages for monitoring."""
+"""The client-facing side of an etcd member: flags, certificate checks, gRPC services and monitoring endpoints."""

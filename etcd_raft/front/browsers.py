@@ -20,7 +20,7 @@ def declare(flags: FlagSet) -> None:
 
 @dataclass(frozen=True, slots=True)
 class Browsers:
-    """An empty list or one with `*` allows all."""
+    """The --cors and --host-whitelist allow lists. An empty list, or one with `*`, allows everything."""
 
     #: Origins whose pages may read the answers.
     origins: Sequence[str] = ()

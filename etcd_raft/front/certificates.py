@@ -1,4 +1,4 @@
-"""Additional checks of client certificates that a trusted authority has signed."""
+"""Additional checks of CA-signed client certificates: common name, hostname and revocation."""
 
 import functools
 import logging
@@ -17,10 +17,10 @@ log = logging.getLogger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Admission:
-    """A certificate must have this common name, or be valid for one of these hosts, whichever is given.
+    """Restricts client certificates by common name or by hostname, and by a revocation list.
 
-    `revocations` is the file of a revocation list (CRL, in PEM or DER); certificates on it are refused. The file may be
-    replaced at any time. While it cannot be read, all certificates are refused, as in etcd.
+    `revocations` is a CRL file in PEM or DER, which may be replaced at any time. While it cannot be read, all
+    certificates are rejected, as in etcd.
     """
 
     common_name: str = ""
@@ -28,7 +28,7 @@ class Admission:
     revocations: Path | None = None
 
     def admits(self, certificate: bytes | None) -> bool:
-        """`certificate` in DER, verified by TLS."""
+        """Returns whether a DER certificate, already verified by TLS, is allowed."""
         if certificate is None:
             return not (self.common_name or self.hosts)
         if not (self.common_name or self.hosts or self.revocations):
@@ -60,7 +60,7 @@ class Admission:
 
 
 def read_revocations(file: Path) -> "x509.CertificateRevocationList":
-    """Raises OSError, or ValueError if the file is not a revocation list."""
+    """Loads a certificate revocation list (CRL). Raises OSError, or ValueError if the file is not a CRL."""
     state = file.stat()
     return _parsed(file, (state.st_ino, state.st_mtime_ns, state.st_size))
 

@@ -1,4 +1,4 @@
-"""/metrics, /health and their neighbours, as etcd serves them on --listen-metrics-urls and to its clients."""
+"""Serves etcd's /metrics, /health, /livez, /readyz and /version, on --listen-metrics-urls and the client URLs."""
 
 import asyncio
 import functools
@@ -20,6 +20,8 @@ Check = Callable[[], Awaitable[str]]
 
 
 class Monitoring:
+    """Handles a member's health, metrics and version endpoints."""
+
     def __init__(
         self, node: ReplicatedLog, exposition: Callable[[], bytes], alarms: Callable[[], Sequence[str]] = lambda: ()
     ) -> None:
@@ -117,17 +119,17 @@ class Monitoring:
 
     async def _run(self, checks: Mapping[str, Check], query: str) -> PlainResponse:
         options = query.split("&")
-        told, status = "", 200
+        report, status = "", 200
         for name, check in checks.items():
             if f"exclude={name}" in options:
                 continue
             problem = await check()
-            told += f"[-]{name} failed: {problem}\n" if problem else f"[+]{name} ok\n"
+            report += f"[-]{name} failed: {problem}\n" if problem else f"[+]{name} ok\n"
             status = 503 if problem else status
         if status != 200:
-            return PlainResponse(status, TEXT, f"{told}\n".encode())
+            return PlainResponse(status, TEXT, f"{report}\n".encode())
         is_verbose = any(option.partition("=")[0] == "verbose" for option in options)
-        return PlainResponse(200, TEXT, f"{told if is_verbose else ''}ok\n".encode())
+        return PlainResponse(200, TEXT, f"{report if is_verbose else ''}ok\n".encode())
 
 
 def _json(status: int, content: Mapping[str, object]) -> PlainResponse:

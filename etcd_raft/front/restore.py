@@ -29,12 +29,12 @@ PROGRAM: Final = "etcd_raft restore"
 
 
 def restore(path: Path, values: Values) -> str:
-    """Raises SavedError, FlagError, OSError. Returns a sentence about what was made."""
+    """Creates a data directory from a snapshot and returns a summary. Raises `SavedError`, FlagError or OSError."""
     if bool(values["bump-revision"]) != values["mark-compacted"]:
         raise FlagError("--bump-revision and --mark-compacted go together: give both or neither")
-    folder = Path(values["data-dir"] or f"{values['name']}.etcd")
-    if folder.exists() and (not folder.is_dir() or any(folder.iterdir())):
-        raise SavedError(f"--data-dir {folder} exists already and is not empty; name a new folder")
+    data_dir = Path(values["data-dir"] or f"{values['name']}.etcd")
+    if data_dir.exists() and (not data_dir.is_dir() or any(data_dir.iterdir())):
+        raise SavedError(f"--data-dir {data_dir} exists already and is not empty; name a new folder")
     token = values["initial-cluster-token"]
     members = [
         Member(roster.member_id(urls, token), name, urls, ()) for name, urls in settings.initial_cluster(values).items()
@@ -43,9 +43,9 @@ def restore(path: Path, values: Values) -> str:
     machine = saved.read(path, len(members), values["skip-hash-check"])
     if bump := values["bump-revision"]:
         machine.space.raise_to(max(machine.space.revision + bump, values["least-revision"]))
-    half_made = folder.with_name(folder.name + ".part")
-    shutil.rmtree(half_made, ignore_errors=True)
-    storage = Storage(DiskFileSystem(), str(half_made))
+    staging_dir = data_dir.with_name(data_dir.name + ".part")
+    shutil.rmtree(staging_dir, ignore_errors=True)
+    storage = Storage(DiskFileSystem(), str(staging_dir))
     ids = [member.id for member in members]
     identity = Identity(roster.cluster_id(ids, token), own)
     nameless = {member.id: Member(member.id, "", member.peer_urls, ()) for member in members}
@@ -57,12 +57,12 @@ def restore(path: Path, values: Values) -> str:
     writer.finish()
     storage.mark_snapshot(meta)
     storage.close()
-    if folder.exists():
-        folder.rmdir()
-    half_made.rename(folder)
-    DiskFileSystem().sync_directory(str(folder.parent))
+    if data_dir.exists():
+        data_dir.rmdir()
+    staging_dir.rename(data_dir)
+    DiskFileSystem().sync_directory(str(data_dir.parent))
     return (
-        f"restored revision {machine.space.revision} with {len(machine.space.live)} keys into {folder}: "
+        f"restored revision {machine.space.revision} with {len(machine.space.live)} keys into {data_dir}: "
         f"member {own:x} of cluster {identity.cluster_id:x}"
     )
 

@@ -23,6 +23,8 @@ _TLS_VERSIONS = {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv
 
 @dataclass(frozen=True, slots=True)
 class StoreSettings:
+    """The validated configuration of a member, from etcd's flags."""
+
     #: By the names of the flags, for those that are used as they were given.
     values: Values
     name: str
@@ -134,7 +136,7 @@ def flag_set() -> FlagSet:
 
 
 def parse(arguments: Sequence[str] | None = None) -> StoreSettings:
-    """Ends the process with one sentence if the flags are wrong."""
+    """Parses flags and ETCD_* environment variables. Exits with a one-line error if they are invalid."""
     flags = flag_set()
     given = list(sys.argv[1:] if arguments is None else arguments)
     values = flags.parse(given)

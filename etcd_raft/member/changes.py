@@ -29,9 +29,9 @@ def refusal_of(problem: Exception) -> EtcdError:
 
 
 def check_add(members: Sequence[Member], is_learner: bool, answering: Collection[int]) -> None:
-    """After adding a voter, the started members must still be a majority, and so must those that answer now.
+    """Rejects a new voter unless the started voters, and the reachable ones, would still form a quorum.
 
-    `answering`: the ids of members that are up, this one included.
+    `answering` has the IDs of the reachable members, including this one.
     """
     if is_learner:
         return
@@ -47,7 +47,7 @@ def check_add(members: Sequence[Member], is_learner: bool, answering: Collection
 
 
 def check_remove(members: Sequence[Member], member_id: int, answering: Collection[int]) -> None:
-    """A member that is down may be removed; one that answers only if the others are a majority without it."""
+    """Rejects a removal that would lose quorum. Reachability counts only if the removed member is up."""
     voters = [member for member in members if not member.is_learner]
     gone = next((member for member in voters if member.id == member_id), None)
     if gone is None or not gone.name:
@@ -60,7 +60,7 @@ def check_remove(members: Sequence[Member], member_id: int, answering: Collectio
 
 
 def check_promote(replica: Replica, member_id: int) -> None:
-    """Called on the leader: the learner must have caught up."""
+    """Rejects the promotion of a learner that has not caught up. Call it on the leader."""
     progress = replica.raw.progress.get(member_id)
     if progress is not None and progress.is_learner and progress.match < replica.raw.log.committed * READY_SHARE:
         raise precondition(NOT_IN_SYNC)

@@ -1,6 +1,6 @@
-"""Which other members this one still reaches: a leader notices within tenths of a second, before time-outs of Raft end.
+"""Detects unreachable members within tenths of a second, before Raft's timeouts expire.
 
-A member that is only busy counts as reached, since the kernel of its host acknowledges what arrives.
+A member that is only busy counts as reachable, since its kernel still acknowledges TCP segments.
 """
 
 from typing import Protocol
@@ -16,15 +16,19 @@ ALONE_TICKS = 3
 
 
 class Reach(Protocol):
+    """The transport's view of which peers are reachable."""
+
     def is_lost(self, member: int) -> bool:
-        """Whether the member's host acknowledges nothing. It is asked first, so ask again some ticks later."""
+        """Returns whether the member's host sends no TCP ACKs. It also sends a probe, so call it again some ticks
+        later.
+        """
 
     def is_reached(self, member: int) -> bool:
         """Whether the member is connected, and its host acknowledges what was sent. Sends nothing itself."""
 
 
 class Contact:
-    """`tick` must be called before the other methods, at each tick."""
+    """Detects a lost leader or lost quorum. Call `tick` on each Raft tick, before the other methods."""
 
     def __init__(self, raft: Raft, reach: Reach) -> None:
         self._raft = raft

@@ -58,7 +58,7 @@ class DiskPace:
 
 
 class LogDisk:
-    """One thread does all work that the loop's thread does not, in order."""
+    """Writes the WAL, on the event loop or in order on a single worker thread."""
 
     def __init__(self, replica: Replica, clock: Clock) -> None:
         self._replica = replica
@@ -76,7 +76,7 @@ class LogDisk:
 
     @property
     def is_waited_for(self) -> bool:
-        """Whether to call `persist_now`."""
+        """Returns whether the disk is fast and idle, so that `persist_now` may block the event loop."""
         return self.pace.is_quick and not self.is_busy
 
     def persist_now(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
@@ -91,7 +91,7 @@ class LogDisk:
 
     @staticmethod
     async def written(writing: Awaitable[None]) -> None:
-        """Raises StoppedError."""
+        """Waits for a write started by `begin`. Raises StoppedError if it failed."""
         with _failing():
             await writing
 

@@ -49,7 +49,7 @@ class Transport(Reach, Protocol):
     def send(self, messages: Sequence[Message]) -> None: ...
 
     def set_peers(self, members: Sequence[Member]) -> None:
-        """The other members, whenever they change."""
+        """Updates the set of peers after a membership change."""
         ...
 
     def is_connected(self, member: int) -> bool:
@@ -57,12 +57,14 @@ class Transport(Reach, Protocol):
         ...
 
     async def promote(self, leader: int, member_id: int) -> None:
-        """Asks the leader to promote a learner. Raises Refusal."""
+        """Forwards a learner promotion to the leader. Raises EtcdError."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class NodeOptions:
+    """Timeouts, limits and published attributes of a Raft node."""
+
     tick_seconds: float = 0.1
     #: How long a proposal or a read may wait: as in etcd, 5 s and two election time-outs.
     request_seconds: float = 7.0
@@ -75,7 +77,7 @@ class NodeOptions:
 
 
 class RaftNode:
-    """Create it, then run `run`, which ends with StoppedError or by cancellation."""
+    """Drives one Raft member on the event loop. `run` ends with StoppedError or by cancellation."""
 
     def __init__(self, replica: Replica, transport: Transport, clock: Clock, rng: Rng, options: NodeOptions) -> None:
         self.cluster_id = replica.cluster_id
@@ -160,7 +162,7 @@ class RaftNode:
         return max(1, raft.config.election_ticks // 2) if is_alone else 1
 
     def _look_for_the_others(self) -> None:
-        """Clients of a member that was cut off go on at another one as soon as this one refuses their requests."""
+        """Clients of a member that was cut off go on at another one as soon as this one rejects their requests."""
         contact = self._contact
         contact.tick()
         if leader := contact.lost_leader:
@@ -267,7 +269,7 @@ class RaftNode:
             await disk.written(disk.begin(ready))
 
     async def _answers_leave(self) -> None:
-        """Lets the loop finish this turn, at whose end answers and watch events are sent."""
+        """Lets the loop finish this iteration, at whose end responses and watch events are sent."""
         if self._has_unsent_answers:
             self._has_unsent_answers = False
             await asyncio.sleep(0)
@@ -410,8 +412,9 @@ class RaftNode:
         return message.term >= self.term and message.snapshot.index > self._raw.log.committed
 
     def meet(self, member: int, urls: Sequence[str]) -> None:
-        """Notes the address of a member that has joined while this one was away: this member must be able to answer it,
-        or it would never get the log entries about it.
+        """Records the URLs of a member that joined while this one was down.
+
+        Without a way to respond to it, this member would never receive the log entries that add it.
         """
         is_known = member in self._strangers or self._replica.roster.get(member) is not None
         if not is_known and urls and not self.is_removed_member(member):
@@ -419,7 +422,7 @@ class RaftNode:
             self._roster_changed()
 
     def removed_elsewhere(self) -> None:
-        """A peer says that this member was removed; the log entry that did so may never arrive here."""
+        """Stops this member because a peer reports its removal; that log entry may never arrive here."""
         self._end = self._removed()
         self._wake.set()
 
@@ -525,7 +528,7 @@ class RaftNode:
         return self._replica.applied_index
 
     def waits_for(self) -> str:
-        """Why this member cannot answer reads yet, for people."""
+        """Returns a human-readable reason why this member cannot serve reads yet."""
         if (snapshot := self._raw.log.pending_snapshot) is not None:
             return f"catching up: loading a snapshot up to entry {snapshot.index}"
         if self.leader_id:

@@ -49,9 +49,9 @@ class Sleeper:
 
 
 class Proposals:
-    """`wake` is set when new requests wait; `submit` passes them to the core.
+    """The queue of pending Raft proposals. `wake` is set when there are new ones; `submit` passes them to the core.
 
-    `first_number` must differ from those of earlier runs of this member: their entries are applied again after a
+    `first_number` must differ from the request numbers of earlier runs: their entries are applied again after a
     restart, and their results must not reach the wrong caller.
     """
 
@@ -87,13 +87,14 @@ class Proposals:
         return bool(self._forwarded)
 
     def begin(self, data: bytes, waiter: Waiter, is_patient: bool = False) -> None:
-        """Raises Refusal; otherwise the waiter gets the result later. A patient request waits for the next one that is
-        not, for enough others, or for the next tick.
+        """Queues a proposal, whose result goes to `waiter`. Raises EtcdError if too many are pending.
+
+        With `is_patient` it is deferred until a normal proposal arrives, enough have accumulated, or the next tick.
         """
         self._queue.append((self._admit(waiter, is_patient), data))
 
     def forward(self, entries: Iterable[tuple[bytes, EntryKind]]) -> None:
-        """Requests that other members sent to us as the leader; nobody here waits for them."""
+        """Queues proposals that followers forwarded to this leader; they have no local waiter."""
         if not self._forwarded:
             self._forwarded_since = self._clock.monotonic()
         self._forwarded += entries
@@ -101,7 +102,7 @@ class Proposals:
     async def change(
         self, change: ChangeKind, member: int, peer_urls: tuple[str, ...] = (), kind: EntryKind = EntryKind.MEMBERSHIP
     ) -> None:
-        """Proposes a change of the membership, or of a member's addresses. Raises Refusal."""
+        """Proposes a change of the membership, or of a member's URLs. Raises EtcdError."""
         sleeper = Sleeper()
         request = self._admit(sleeper)
         words = MemberWords(self._replica.member_id, request, "", peer_urls, ())
@@ -168,18 +169,19 @@ class Proposals:
                 waiting[1].applied(answer.result)
 
     def tick(self, now: float, refusal: Callable[[float], EtcdError]) -> None:
-        """Refuses requests that waited too long; `refusal` gets the time since which they have waited."""
+        """Fails proposals that have timed out. The callback builds the error from a proposal's start time."""
         self._last_forwarded = 0  # the message may have been lost
         # While this member leads, they only wait for a disk, and their clients still wait for them.
-        patience = self._request_seconds if self._replica.raw.role is Role.LEADER else FORWARDED_SECONDS
-        if now - self._forwarded_since > patience:
+        timeout = self._request_seconds if self._replica.raw.role is Role.LEADER else FORWARDED_SECONDS
+        if now - self._forwarded_since > timeout:
             self._forwarded = []
         self._settle(now, refusal)
         expired = itertools.takewhile(lambda item: item[1][0] + self._request_seconds <= now, self._waiting.items())
         self._refuse(list(expired), refusal)
 
     def _settle(self, now: float, refusal: Callable[[float], EtcdError]) -> None:
-        """Refuse what was lost with an earlier leader, instead of letting its client wait for the whole time-out.
+        """Fails proposals that were lost with an earlier leader, instead of letting their clients wait for the whole
+        time-out.
 
         Once an entry of a later term is applied here, entries of the earlier term cannot follow. Only a member that was
         asked to forward a request may still hold it, for FORWARDED_SECONDS unless it leads. Then it counts as lost.
@@ -189,11 +191,11 @@ class Proposals:
             return
         last = max(self._sent[term] for term in past)
         unsent = {request for request, *_ in (*self._queue, *self._changes)}
-        open_ones = [item for item in self._waiting.items() if item[0] <= last and item[0] not in unsent]
-        if not open_ones:
+        in_flight = [item for item in self._waiting.items() if item[0] <= last and item[0] not in unsent]
+        if not in_flight:
             for term in past:
                 del self._sent[term]
-        self._refuse([item for item in open_ones if item[1][0] + FORWARDED_SECONDS < now], refusal)
+        self._refuse([item for item in in_flight if item[1][0] + FORWARDED_SECONDS < now], refusal)
 
     def fail(self, refusal: Callable[[], EtcdError]) -> None:
         self._refuse(list(self._waiting.items()), lambda since: refusal())

@@ -1,8 +1,8 @@
 """Linearizable reads waiting at this member: many callers share one round in which a majority confirms the leader.
 
 A caller can only use a round that starts after its call. So at most one round is running, and all calls that arrive
-meanwhile share the next one. If a round gets no answer, it is repeated under a new number. It may only be slow, so
-any answer counts, for all who called before its round began.
+meanwhile share the next one. If a round gets no response, it is repeated under a new number. It may only be slow, so
+any response counts, for all who called before its round began.
 
 With `--lease-reads` a round that confirmed this member as leader is also a lease: until it ends, reads need no round.
 """
@@ -28,9 +28,9 @@ _Caller = tuple[int, float, Waiter]
 class LeaderLease:
     """How long no other member can become leader (thesis section 6.4.1), by this member's clock.
 
-    Each member that answers a round promises, at some moment after the round began, not to vote for the length of an
-    election time-out. The member counts this time in ticks, of which the first may come at once, and clocks may differ
-    in speed by up to a fifth.
+    Each member that acknowledges a round promises, at some moment after the round began, not to vote for the length of
+    an election time-out. The member counts this time in ticks, of which the first may come at once, and clocks may
+    differ in speed by up to a fifth.
     """
 
     _SHARE = 0.8
@@ -61,7 +61,7 @@ class LeaderLease:
 
 
 class ReadRounds:
-    """`ask` starts a round in the core and returns whether there is a leader."""
+    """Batches linearizable reads into ReadIndex rounds. `ask` starts a round and returns whether there is a leader."""
 
     def __init__(self, member_id: int, first_number: int, ask: Callable[[bytes], bool], lease: LeaderLease) -> None:
         self._lease = lease
@@ -112,7 +112,7 @@ class ReadRounds:
                     waiter.set_result(None)
 
     def tick(self, now: float, refusal: Callable[[], EtcdError]) -> None:
-        """Refuses callers that waited too long, and repeats the round for the others."""
+        """Fails reads that have timed out, and retries the ReadIndex round for the others."""
         for group in (self._waiting, *(group for _, _, group in self._unapplied)):
             for _, deadline, waiter in group:
                 if deadline <= now and not waiter.done():

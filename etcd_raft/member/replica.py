@@ -8,7 +8,7 @@ Both the asyncio shell (`node`) and the simulator drive this class, so what is s
     replica.apply(ready)             results for those who wait; see `applies_first` for the order of these two
     replica.finish(ready)            send ready.messages_after_persist before or after; they are due now
 
-Requests travel as `batches` says; member id and request number tell the proposer which answer is whose.
+Requests travel as `batches` says; member id and request number tell the proposer which result belongs to which request.
 """
 
 from collections.abc import Callable, Sequence
@@ -26,6 +26,8 @@ from etcd_raft.wal.snapshots import SnapshotFile
 
 
 class Replica:
+    """Joins a member's Raft core, storage and state machine, without an event loop."""
+
     def __init__(
         self, config: RaftConfig, rng: RandomSource, storage: Storage, restart: Restart, state_machine: StateMachine
     ) -> None:
@@ -76,7 +78,7 @@ class Replica:
         return ready.snapshot is None and all(entry.kind is not EntryKind.MEMBERSHIP for entry in ready.committed)
 
     def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
-        """`meanwhile` is called while the disk writes."""
+        """Writes a Ready to the WAL if it must be synced. `meanwhile` is called while the disk writes."""
         if ready.must_sync:
             self.storage.persist(ready, meanwhile)
 
@@ -165,12 +167,12 @@ class Replica:
         return SnapshotMeta(self.applied_index, self.applied_term, self.raw.configuration)
 
     def snapshot_is_durable(self, meta: SnapshotMeta) -> None:
-        """Call this when `Storage.mark_snapshot` has returned."""
+        """Compacts the in-memory Raft log. Call it after `Storage.mark_snapshot` has returned."""
         self.raw.compact(meta)
         self.snapshot_index = max(self.snapshot_index, meta.index)
 
     def propose(self, requests: Sequence[tuple[int, bytes]], forwarded: Sequence[tuple[bytes, EntryKind]] = ()) -> bool:
-        """`forwarded` are entries from other members. Returns False if no leader can accept them now."""
+        """Proposes local requests and entries `forwarded` by peers. Returns False if no leader can accept them now."""
         if requests:
             self._proposed = range(self._proposed.start if self._proposed else requests[0][0], requests[-1][0] + 1)
         entries = [*entries_of(self.member_id, requests), *forwarded]

@@ -45,7 +45,7 @@ def _hash_id(*parts: str) -> int:
 
 
 def member_id(peer_urls: Sequence[str], token: str, salt: str = "") -> int:
-    """`salt` gives a new id to a member that is added again with the addresses of a removed one."""
+    """Derives a member ID from peer URLs and the cluster token. `salt` gives a re-added member a new ID."""
     return _hash_id(token, salt, *sorted(peer_urls))
 
 
@@ -54,6 +54,8 @@ def cluster_id(member_ids: Sequence[int], token: str) -> int:
 
 
 class Roster:
+    """The replicated list of members with their names and URLs, and the IDs of removed members."""
+
     def __init__(self, members: Mapping[int, Member] | None = None, removed: Sequence[int] = ()) -> None:
         self._members = dict(members or {})
         self.removed = set(removed)
@@ -66,29 +68,29 @@ class Roster:
 
     def check(self, change: Change) -> None:
         """Raises MembershipError, with etcd's message, if the change contradicts this roster."""
-        words, old = decode_words(change.context), self._members.get(change.member_id)
+        context, old = decode_words(change.context), self._members.get(change.member_id)
         if change.member_id in self.removed:
             raise MembershipError(ID_REMOVED)
         if change.kind in (ChangeKind.REMOVE, ChangeKind.UPDATE):
             if old is None:
                 raise MembershipError(NOT_FOUND)
         elif old is not None:
-            if change.kind is ChangeKind.ADD_LEARNER or words.peer_urls:
+            if change.kind is ChangeKind.ADD_LEARNER or context.peer_urls:
                 raise MembershipError(ID_EXISTS)
             if not old.is_learner:
                 raise MembershipError(NOT_LEARNER)
-        elif not words.peer_urls:
+        elif not context.peer_urls:
             raise MembershipError(NOT_FOUND)
         if change.kind is ChangeKind.ADD_LEARNER:
             learners = sum(member.is_learner for member in self._members.values())
             if learners >= MAX_LEARNERS:
                 raise MembershipError(TOO_MANY_LEARNERS)
         taken = {url for member in self._members.values() if member.id != change.member_id for url in member.peer_urls}
-        if taken & set(words.peer_urls):
+        if taken & set(context.peer_urls):
             raise MembershipError(URLS_EXIST)
 
     def apply(self, change: Change) -> None:
-        words = decode_words(change.context)
+        context = decode_words(change.context)
         old = self._members.get(change.member_id)
         if change.kind is ChangeKind.REMOVE:
             self._members.pop(change.member_id, None)
@@ -103,9 +105,9 @@ class Roster:
             is_learner = old.is_learner
         self._members[change.member_id] = Member(
             id=change.member_id,
-            name=words.name or (old.name if old else ""),
-            peer_urls=words.peer_urls or (old.peer_urls if old else ()),
-            client_urls=words.client_urls or (old.client_urls if old else ()),
+            name=context.name or (old.name if old else ""),
+            peer_urls=context.peer_urls or (old.peer_urls if old else ()),
+            client_urls=context.client_urls or (old.client_urls if old else ()),
             is_learner=is_learner,
         )
 

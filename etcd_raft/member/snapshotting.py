@@ -1,4 +1,4 @@
-"""Decides when a member writes a snapshot of its state; writes it in slices, between which it answers.
+"""Decides when a member writes a snapshot of its state; writes it in slices, between which it serves requests.
 
 The state machine yields its state in slices of a few milliseconds; another thread writes each of them. When the file is
 durable, the log gets a marker for it, and only then are older segments and entries removed.
@@ -44,6 +44,8 @@ class SnapshotPolicy:
 
 
 class Snapshotter:
+    """Writes snapshots of the state machine when the policy, a follower or a client needs one."""
+
     def __init__(self, replica: Replica, policy: SnapshotPolicy, disk: LogDisk, clock: Clock) -> None:
         self._replica, self._policy, self._disk, self._clock = replica, policy, disk, clock
         #: Clients that wait for a snapshot.

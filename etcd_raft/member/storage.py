@@ -54,6 +54,8 @@ def _was_restored(log: Recovered) -> bool:
 
 
 class Storage:
+    """The WAL and snapshot files in a member's data directory."""
+
     def __init__(
         self, filesystem: FileSystem, directory: str, segment_bytes: int = SEGMENT_BYTES, wal_directory: str = ""
     ) -> None:
@@ -73,7 +75,7 @@ class Storage:
         return WriteAheadLog.exists(self._fs, self._wal_directory)
 
     def has_snapshots(self) -> bool:
-        """Also true for a folder whose log is missing."""
+        """Returns whether the data directory contains snapshot files, even if its WAL is missing."""
         try:
             return any(name.endswith(".snap") for name in self._fs.list(self._snap_directory))
         except FileNotFoundError:
@@ -143,9 +145,7 @@ class Storage:
         return Restart(found.identity, snapshot, found.hard_state, entries, found.bare)
 
     def take_over(self, restart: Restart, changes: Sequence[Change], request: bytes) -> Restart:
-        """For a member whose cluster is lost: the whole log counts as committed, and these changes and a request to the
-        state machine follow.
-        """
+        """Marks the whole log as committed and appends membership changes and a request, for --force-new-cluster."""
         base = restart.entries[-1].index if restart.entries else restart.meta.index
         term = restart.hard_state.term
         added = tuple(
@@ -157,9 +157,9 @@ class Storage:
         return Restart(restart.identity, restart.snapshot, hard_state, (*restart.entries, *added), restart.bare)
 
     def persist(self, ready: Ready, meanwhile: Callable[[], None] | None = None) -> None:
-        """Steps 2 to 4 of `Ready`. The file of a received snapshot is durable already; this writes its marker.
+        """Appends a Ready's entries, hard state and snapshot marker to the WAL, and syncs it.
 
-        `meanwhile` is called while the disk writes.
+        The file of a received snapshot is already durable. `meanwhile` is called while the disk writes.
         """
         marker = Marker(ready.snapshot.index, ready.snapshot.term) if ready.snapshot is not None else None
         self.wal.append(ready.hard_state, ready.entries, marker, meanwhile)
@@ -169,7 +169,7 @@ class Storage:
     # -- Snapshots
 
     def create_snapshot(self, meta: SnapshotMeta, roster: bytes, origin: str = "own") -> SnapshotWriter:
-        """Another thread than the log's may write it, since it touches only its own file."""
+        """Returns a writer for a new snapshot file. Any thread may use it, since it touches only that file."""
         return self.snapshots.create(SnapshotHeader(self._identity, meta, roster), origin)
 
     def find_snapshot(self, meta: SnapshotMeta) -> SnapshotFile | None:

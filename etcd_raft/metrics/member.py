@@ -1,5 +1,6 @@
-"""What a member always knows of itself and of its clients' calls, under the names of etcd's metrics and of gRPC's, so
-that etcd's dashboards and alerts work. Events are counted where they occur.
+"""Raft and gRPC server metrics under etcd's names, so that etcd's dashboards and alerts work.
+
+Counters of events are defined where the events occur.
 """
 
 import os

@@ -1,4 +1,4 @@
-"""The contents of the store in numbers, under etcd's metric names, read when somebody asks for metrics."""
+"""MVCC, lease and quota metrics under etcd's names, computed at scrape time."""
 
 from collections.abc import Iterator
 

@@ -21,11 +21,15 @@ from etcd_raft.raft.reading import ReadQueue
 
 
 class RandomSource(Protocol):
+    """The randomness for election timeouts."""
+
     def randrange(self, n: int, /) -> int: ...
 
 
 @dataclass(frozen=True, slots=True)
 class RaftConfig:
+    """The member ID, timeouts and size limits of the Raft core."""
+
     member_id: int
     election_ticks: int = 10
     max_append_bytes: int = 1 << 20
@@ -58,6 +62,8 @@ _TURN_TICKS = 3
 
 
 class Raft:
+    """One member's Raft state and its transitions between follower, candidate and leader."""
+
     def __init__(self, config: RaftConfig, rng: RandomSource, log: RaftLog, hard_state: HardState) -> None:
         self.config = config
         self.id = config.member_id
@@ -181,7 +187,7 @@ class Raft:
         """Called when the connection to a member has broken. If that member is the leader, its process has probably
         ended: shortens the time until an election, and keeps requests for the next leader.
 
-        If the leader is alive, its next heartbeat restores everything, and members that hear it refuse the pre-vote. If
+        If the leader is alive, its next heartbeat restores everything, and members that hear it reject the pre-vote. If
         the leader may hold a lease, the full time is waited.
         """
         if self.config.lease_reads:

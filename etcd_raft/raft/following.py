@@ -73,7 +73,7 @@ def handle_read_response(raft: Raft, message: Message) -> None:
 
 
 def forward_proposal(raft: Raft, message: Message) -> None:
-    """The sender believed that this member leads. Forwards once more only: two members could go on for ever."""
+    """Forwards a misdirected proposal to the leader, but never back to its sender, which could loop forever."""
     if raft.leader != NOBODY and raft.leader != message.sender:
         raft.send(Message(MessageType.PROPOSE, raft.leader, raft.id, entries=message.entries))
 

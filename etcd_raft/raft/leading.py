@@ -49,7 +49,7 @@ def broadcast_if_due(raft: Raft) -> None:
 
 
 def broadcast_append(raft: Raft) -> None:
-    """Sends each follower its missing entries and the commit index; who only gets the index need not answer."""
+    """Sends each follower its missing entries and the commit index; who only gets the index need not respond."""
     log = raft.log
     for member in sorted(raft.progress):
         progress = raft.progress[member]

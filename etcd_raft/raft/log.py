@@ -24,6 +24,8 @@ class LostEntriesError(Exception):
 
 
 class RaftLog:
+    """The in-memory Raft log, with its stable, committed and applied indexes."""
+
     def __init__(self, snapshot: SnapshotMeta, entries: Sequence[LogEntry], committed: int) -> None:
         self.snapshot = snapshot
         self.pending_snapshot: SnapshotMeta | None = None
@@ -113,7 +115,7 @@ class RaftLog:
         return tuple(self._entries[self.stable + 1 - self.first :]) if self.stable < self.last_index else ()
 
     def stable_to(self, index: int, term: int) -> None:
-        """(index, term) is durable now. If it was replaced meanwhile, this does nothing."""
+        """Marks entries up to (index, term) as durable, unless that entry was replaced meanwhile."""
         if index > self.stable and self.matches(index, term):
             self.stable = index
 
@@ -126,7 +128,7 @@ class RaftLog:
         return self.slice(self.applying + 1, min(self.committed, self.stable) + 1, max_bytes)
 
     def applied_to(self, index: int) -> None:
-        """Entries up to `index` were applied before they were passed on by `next_committed`."""
+        """Marks entries up to `index` as applied, although `next_committed` has not returned them."""
         if index > self.applying:
             assert index <= min(self.committed, self.stable), (index, self.committed, self.stable)
             self.applied = self.applying = index

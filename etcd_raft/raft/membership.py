@@ -20,6 +20,8 @@ class ChangeKind(IntEnum):
 
 
 class Change(msgspec.Struct, frozen=True, array_like=True):
+    """A change of one member, like etcd's ConfChange."""
+
     kind: ChangeKind
     member_id: int
     #: Data of the proposer about the change; the core passes them through.
@@ -27,6 +29,8 @@ class Change(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Configuration(msgspec.Struct, frozen=True):
+    """The IDs of a Raft cluster's voters and learners."""
+
     voters: frozenset[int] = frozenset()
     learners: frozenset[int] = frozenset()
 

@@ -29,6 +29,8 @@ CHANGES = (EntryKind.MEMBERSHIP, EntryKind.ATTRIBUTES)
 
 
 class LogEntry(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
+    """One entry of the Raft log."""
+
     index: int
     term: int
     data: bytes = b""
@@ -71,6 +73,8 @@ class MessageType(IntEnum):
 
 
 class Message(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
+    """A Raft message between two members."""
+
     kind: MessageType
     to: int
     sender: int = NOBODY
@@ -97,7 +101,7 @@ class ReadState(msgspec.Struct, frozen=True, gc=False):
 
 
 class Ready(msgspec.Struct, frozen=True):
-    """The caller's tasks, in this order; then it calls `advance(ready)`.
+    """A batch of work from the Raft core. The caller does it in field order, then calls `advance(ready)`.
 
     Steps, ticks and proposals are allowed between `ready()` and `advance()`; a second `ready()` is not.
     """

@@ -16,6 +16,8 @@ class ProgressState(Enum):
 
 
 class Progress:
+    """The leader's replication progress and flow control for one follower."""
+
     def __init__(self, next_index: int, max_inflight: int, max_inflight_bytes: int = 1 << 30) -> None:
         self.match = 0
         self.next = next_index

@@ -27,7 +27,10 @@ from etcd_raft.raft.progress import ProgressState
 
 
 class RawNode(Raft):
-    """`snapshot`, `hard_state` and `entries` are the caller's recovered data; all empty for a new member."""
+    """The Ready/advance interface to the Raft core, like RawNode in etcd's Raft library.
+
+    `snapshot`, `hard_state` and `entries` are the recovered state; all are empty for a new member.
+    """
 
     def __init__(
         self,
@@ -54,7 +57,10 @@ class RawNode(Raft):
         leading.report_snapshot(self, member, arrived)
 
     def compact(self, snapshot: SnapshotMeta) -> None:
-        """A snapshot of our own is durable. A follower is spared while it gets an older one, and once after that."""
+        """Compacts the log after a local snapshot has become durable.
+
+        Entries that a follower needs are kept while it receives an older snapshot, and for one compaction after that.
+        """
         spared = [max(one.match, one.pending_snapshot) for one in self.progress.values() if one.pending_snapshot]
         self.log.compact(snapshot, self.config.catch_up_entries, min(spared, default=snapshot.index) + 1)
         for one in self.progress.values():
@@ -134,7 +140,7 @@ class RawNode(Raft):
         )
 
     def advance(self, ready: Ready, applied: int = 0) -> None:
-        """`applied` is the last applied index, if it is beyond `ready.committed`."""
+        """Reports that a Ready has been processed. `applied` is the last applied index, if beyond `ready.committed`."""
         assert self._outstanding is ready, "advance() takes the Ready that ready() returned"
         self._outstanding = None
         log = self.log

@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 
 @dataclass(slots=True)
 class PendingRead:
+    """A ReadIndex request that waits for a quorum to confirm the leader."""
+
     requester: int
     context: bytes
     index: int
@@ -17,6 +19,8 @@ class PendingRead:
 
 
 class ReadQueue:
+    """The leader's pending ReadIndex requests, oldest first."""
+
     __slots__ = ("_pending", "waiting_for_commit")
 
     def __init__(self) -> None:

@@ -19,6 +19,8 @@ TRANSFER = b"transfer"
 
 
 class Campaign(Enum):
+    """The kind of an election: pre-vote, normal, or leadership transfer."""
+
     PRE_VOTE = "pre-vote"
     VOTE = "vote"
     TRANSFER = "transfer"

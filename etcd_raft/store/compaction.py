@@ -41,7 +41,7 @@ class Retention:
         self._seen: deque[int] = deque(maxlen=window + 1)
 
     def look(self, revision: int) -> int:
-        """0: nothing can be removed yet."""
+        """Records the current revision and returns the revision to compact to, or 0 if there is none yet."""
         if self._schedule.revisions:
             return max(0, revision - self._schedule.revisions)
         self._seen.append(revision)

@@ -1,7 +1,7 @@
 """Compares the data of the members: when one starts, and regularly while the cluster runs.
 
-A member that differs from the leader gets a CORRUPT alarm. The cluster then refuses writes until somebody has replaced
-that member and disarmed the alarm. As in etcd it still answers reads, so that a cluster's control plane keeps its view.
+A member that differs from the leader gets a CORRUPT alarm. The cluster then rejects writes until somebody has replaced
+that member and disarmed the alarm. As in etcd it still serves reads, so that a cluster's control plane keeps its view.
 """
 
 import asyncio
@@ -25,7 +25,7 @@ log = logging.getLogger(__name__)
 
 
 async def hashed(store: StoreMachine, revision: int = 0) -> peer_pb2.HashReply:
-    """The hash at `revision`, by default the newest. Raises Refusal."""
+    """Computes the HashKV result at `revision`, by default the newest. Raises EtcdError."""
     space = store.space
     revision = revision or space.revision
     check_revision(space, revision)
@@ -42,7 +42,7 @@ async def hashed(store: StoreMachine, revision: int = 0) -> peer_pb2.HashReply:
 
 @dataclass
 class CorruptionWatch:
-    """`_seconds` between comparisons by the leader; 0 turns them off."""
+    """Compares KV hashes between members. The leader does so every `_seconds`; 0 disables that."""
 
     _node: ReplicatedLog
     _store: StoreMachine

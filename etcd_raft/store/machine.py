@@ -40,7 +40,7 @@ _CHANGES: Final = frozenset(
 
 
 class StoreMachine:
-    """The log applies entries to it, and the gRPC services read from it."""
+    """The replicated state machine: keys, leases, alarms and users. The gRPC services read from it."""
 
     def __init__(self, recent: Callable[[], Recent | None] = lambda: None, pause: Pause = tuple) -> None:
         """`recent` is called for each key space, which then keeps only its newest values in memory."""
@@ -107,7 +107,9 @@ class StoreMachine:
         return saved_state.save(self.space, self.applied_index, self.leases.rows(), self.alarms, self.accounts.dump())
 
     def load(self, chunks: Iterable[bytes]) -> SavedState:
-        """Raises ValueError if the data are not a snapshot of this store."""
+        """Decodes a snapshot without installing it. Raises ValueError if the data is not a snapshot of
+        this datastore.
+        """
         return saved_state.load(chunks, self._recent(), self._pause)
 
     def become(self, loaded: object) -> object:

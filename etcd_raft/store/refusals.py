@@ -49,5 +49,5 @@ _CODES: Final = {text: code for code, texts in _TEXTS.items() for text in texts}
 
 
 def refused(text: str) -> EtcdError:
-    """One of the texts above."""
+    """Returns the EtcdError, with its gRPC code, for one of etcd's known error messages."""
     return EtcdError(_CODES[text], "etcdserver: " + text)

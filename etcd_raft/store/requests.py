@@ -18,14 +18,17 @@ AUTH_CHANGE: Final = b"U"
 
 
 class LeaseGrant(msgspec.Struct, frozen=True, array_like=True):
+    """A request to create a lease; `ttl` is in seconds."""
+
     id: int
     ttl: int
 
 
 class LeaseRevoke(msgspec.Struct, frozen=True, array_like=True):
-    """`term` is 0 for a client's request. If a leader revokes an expired lease, it gives its own term: if the log entry
-    has another term, that leader has been replaced, its clock no longer counts, and the request does nothing. It also
-    gives the number of renewals through the log: if there has been another one since, the request does nothing either.
+    """A request to revoke a lease. `term` is 0 if it comes from a client.
+
+    For an expired lease, the leader gives its term and the count of logged renewals. The request does nothing if the
+    entry has another term (that leader's clock no longer counts), or if the lease was renewed since.
     """
 
     id: int
@@ -47,13 +50,15 @@ class LeaseCheckpoint(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Alarm(msgspec.Struct, frozen=True, array_like=True):
+    """A request to activate or clear a member's NOSPACE or CORRUPT alarm."""
+
     member_id: int
     alarm: int
     active: bool
 
 
 class Raise(msgspec.Struct, frozen=True, array_like=True):
-    """What follows has higher revisions than this one, and all earlier history is compacted."""
+    """A request to bump the revision to at least `revision` and compact all earlier history."""
 
     revision: int
     #: How many are left out at least.
@@ -76,7 +81,7 @@ class AuthToken(msgspec.Struct, frozen=True, array_like=True):
 
 
 class AsUser(msgspec.Struct, frozen=True, array_like=True):
-    """A request on behalf of a user. Rights are checked again when it is applied, since roles may have changed."""
+    """A request on behalf of a user. Permissions are checked again when it is applied, since roles may have changed."""
 
     user: str
     auth_revision: int

@@ -46,7 +46,7 @@ def save(
 
 
 def load(chunks: Iterable[bytes], recent: Recent | None = None, pause: Pause = tuple) -> SavedState:
-    """Raises ValueError if the data are not a snapshot of this store."""
+    """Decodes a member's state from snapshot chunks. Raises ValueError if they are not a snapshot of this datastore."""
     stream = loading.items(chunks)
     buffer, start, end = next(stream)
     meta = msgspec.msgpack.decode(buffer[start:end], type=_Meta)

@@ -1,4 +1,4 @@
-"""Files for what need not be in the heap, mapped into memory: the kernel keeps there what is read often."""
+"""Memory-mapped files for values spilled from the heap. The page cache keeps frequently read values in memory."""
 
 import errno
 import logging
@@ -19,7 +19,7 @@ FREE_BYTES = 256 << 20
 
 
 class DiskShelf:
-    """One file for each chunk. It has no name, so its room is free when nobody refers to the chunk, or in a crash."""
+    """Stores each chunk in an unnamed file, which is freed with the last reference to the chunk, or by a crash."""
 
     def __init__(self, folder: Path) -> None:
         """`folder` must exist when the first chunk is added."""
@@ -32,7 +32,7 @@ class DiskShelf:
         empty_at_rest(self.unmap)
 
     def add(self, data: bytes) -> bytes | mmap.mmap:
-        """The same bytes, which stay in memory if the disk takes nothing."""
+        """Writes data to a file and returns its memory map, or returns `data` itself if no file can be written."""
         try:
             if len(self._maps) >= self._most:
                 raise OSError(errno.EMFILE, os.strerror(errno.EMFILE))
@@ -51,7 +51,7 @@ class DiskShelf:
         return mapped
 
     def unmap(self) -> None:
-        """Nobody will read much of it soon."""
+        """Drops the mapped pages from resident memory (MADV_DONTNEED); they stay readable."""
         with self._lock:
             for mapped in self._maps:
                 mapped.madvise(mmap.MADV_DONTNEED)

@@ -12,6 +12,8 @@ MAX_FILE_BYTES = 64 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Address:
+    """A parsed client or peer URL: host and port, or a unix socket path."""
+
     #: A unix socket has its absolute path here.
     host: str
     port: int
@@ -34,7 +36,7 @@ class Address:
 
 
 def parse_url(url: str) -> Address:
-    """Raises ValueError with a sentence about the URL."""
+    """Parses `http(s)://host:port`. Raises ValueError with a message that names the URL."""
     parts = urlsplit(url)
     if parts.scheme not in ("http", "https"):
         raise ValueError(f"{url!r} does not begin with http:// or https://")

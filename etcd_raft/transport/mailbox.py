@@ -11,6 +11,8 @@ WORK_BYTES: Final = 1024
 
 
 class Mailbox:
+    """A size-limited queue of callbacks for another thread's event loop."""
+
     def __init__(self, loop: asyncio.AbstractEventLoop, most_bytes: int, failed: Callable[[Exception], None]) -> None:
         """`failed` gets the error of any work; what waited behind that work is lost."""
         self.loop, self._most_bytes, self._failed = loop, most_bytes, failed
@@ -23,7 +25,9 @@ class Mailbox:
         return self._size < self._most_bytes
 
     def post(self, work: Callable[[], object], size: int = 0, waits: bool = False) -> None:
-        """With `waits`, the calling thread stands still until there is room. Other callers look at `has_room`."""
+        """Queues work for the other event loop. With `waits` it blocks until there is room; otherwise check
+        `has_room`.
+        """
         with self._lock:
             while waits and not self.has_room():
                 self._emptied.wait()

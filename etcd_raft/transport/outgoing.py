@@ -74,7 +74,7 @@ class ConnectedNode(Protocol):
     def wants_snapshot(self, message: Message) -> bool: ...
     def is_removed_member(self, member: int) -> bool: ...
     def meet(self, member: int, urls: Sequence[str]) -> None:
-        """Another member of this cluster has introduced itself."""
+        """Records the peer URLs that a connecting member has announced."""
         ...
 
     def members(self) -> list[Member]: ...
@@ -117,7 +117,10 @@ class _Outbox:
 
 
 class PeerTransport:
-    """Set `listener` before the first `send`: node and transport need each other. See `thread` for threads."""
+    """Sends Raft messages and snapshots to peers.
+
+    Set `listener` before the first `send`, since node and transport refer to each other. See `thread` for threading.
+    """
 
     listener: ConnectedNode
 
@@ -314,12 +317,12 @@ class _Peer:
         self.flush()
 
     def probe(self) -> None:
-        """If all envelopes were answered, sends an empty one, so that the host has something to acknowledge."""
+        """If all envelopes were acknowledged, sends an empty one, so that the host has something to acknowledge."""
         if self._requests is not None and not self._sent_at:
             self._post(self._requests)
 
     def is_unheard(self) -> bool:
-        """Whether the host acknowledges nothing; False if all envelopes were answered."""
+        """Whether the host acknowledges nothing; False if all envelopes were acknowledged."""
         return self._transport.clock.monotonic() - self._waits_since >= UNHEARD_SECONDS and is_unheard(self._socket)
 
     def stop(self) -> None:
@@ -383,7 +386,7 @@ class _Peer:
             channel.close_now()
 
     async def _watch(self, stream: asyncio.Timeout) -> None:
-        """Ends the stream if the peer does not answer although something was sent."""
+        """Ends the stream if the peer does not respond although something was sent."""
         clock, limit = self._transport.clock, self._transport.silence_seconds
         while True:
             await clock.sleep(limit / 3)

@@ -7,7 +7,7 @@ from skiff_pb.raft import peer_pb2
 
 
 async def parts_of(first: peer_pb2.SnapshotPart, chunks: Iterator[bytes]) -> AsyncIterator[peer_pb2.SnapshotPart]:
-    """`first` describes the snapshot. Reading the chunks blocks, so a worker does it: heartbeats go on."""
+    """Yields the snapshot's header `first`, then its chunks, which a thread reads so that heartbeats continue."""
     yield first
     while (chunk := await asyncio.to_thread(next, chunks, None)) is not None:
         yield peer_pb2.SnapshotPart(chunk=chunk)

@@ -1,4 +1,4 @@
-"""Questions between members outside of Raft: hashes to compare data, and the remaining time of leases."""
+"""RPCs between members outside of Raft: KV hashes for corruption checks, and the remaining TTL of leases."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any, Final
@@ -19,7 +19,7 @@ LEASE_SECONDS: Final = 5.0
 async def ask(
     url: str, tls: ClientTls | None, service: ServiceDescriptor, rpc: str, request: Any, seconds: float
 ) -> Any:
-    """One call of another member. Raises RpcError."""
+    """Makes one gRPC call to another member over a new connection. Raises RpcError."""
     address = parse_url(url)
     channel = Http2Channel(address.target, tls if address.is_tls else None, max_message_bytes=DATASTORE_MESSAGE_BYTES)
     try:
@@ -29,9 +29,9 @@ async def ask(
 
 
 class PeerQuestions:
-    """Both sides: handles the PeerStore service, and calls it on other members.
+    """The server and client of the PeerStore service.
 
-    The store sets `hash_answer` and `lease_answer`; until then, questions are refused.
+    Incoming calls are rejected until `hash_answer` and `lease_answer` are set.
     """
 
     def __init__(self, node: ReplicatedLog, tls: ClientTls | None) -> None:
@@ -43,14 +43,14 @@ class PeerQuestions:
     # -- Answering
 
     async def hash_kv(self, request: peer_pb2.HashRequest, context: CallContext) -> peer_pb2.HashReply:
-        """Answers when this member has reached the revision."""
+        """Returns this member's KV hash at a revision, once it has caught up."""
         if self.hash_answer is None:
             raise RpcError(Code.UNAVAILABLE, "the member is starting")
         await self._node.read_index()
         return await self.hash_answer(request.revision)
 
     async def lease_remaining(self, request: peer_pb2.LeaseRequest, context: CallContext) -> peer_pb2.LeaseReply:
-        """Only the leader answers, since its clock decides."""
+        """Returns a lease's remaining TTL. Only the leader serves this, since its clock decides."""
         if self.lease_answer is None or not self._node.is_leader:
             raise RpcError(Code.UNAVAILABLE, "etcdserver: not leader")
         return peer_pb2.LeaseReply(remaining=self.lease_answer(request.id))
@@ -58,12 +58,12 @@ class PeerQuestions:
     # -- Asking
 
     async def hash_of(self, member: Member, revision: int) -> peer_pb2.HashReply:
-        """Raises RpcError."""
+        """Fetches another member's KV hash at a revision. Raises RpcError."""
         url, request = member.peer_urls[0], peer_pb2.HashRequest(revision=revision)
         return await ask(url, self._tls, PEER_STORE, "HashKv", request, HASH_SECONDS)
 
     async def lease_at_leader(self, lease_id: int) -> float:
-        """Seconds; negative if there is no such lease. Raises Refusal."""
+        """Fetches a lease's remaining seconds from the leader; negative if it does not exist. Raises EtcdError."""
         leader = next((m for m in self._node.members() if m.id == self._node.leader_id), None)
         if leader is None:
             raise unavailable("no leader")

@@ -1,6 +1,6 @@
 """The gRPC service that other members call. It checks sender and receiver before anything reaches the core.
 
-A stream for another cluster or member is refused by name: the cause is usually a wrong address.
+A stream for another cluster or member is rejected by name: the cause is usually a wrong address.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ def _decoded(encoded: Iterable[bytes]) -> list[Message]:
 
 
 def opened(data: bytes) -> Opened:
-    """Raises RpcError. Any thread may call it."""
+    """Decodes an envelope of Raft messages. Thread-safe. Raises RpcError."""
     envelope = peer_pb2.Envelope.FromString(data)
     encoded = list(envelope.messages)
     return envelope, _decoded(encoded), sum(map(len, encoded))
@@ -70,9 +70,9 @@ class PeerHandler:
             raise RpcError(Code.FAILED_PRECONDITION, REMOVED)
 
     def open_exchange(self, stream: DirectStream) -> Callable[[bytes], None]:
-        """What processes the envelopes of one stream. It raises RpcError.
+        """Returns the callback for the envelopes of one peer stream; the callback may raise RpcError.
 
-        It needs no task, so that the core gets a message in the turn of the event loop in which it was read.
+        It needs no task, so the Raft core gets a message in the event-loop iteration in which it was read.
         """
         take = self.receiver(stream.send)
         return lambda data: take(opened(data))

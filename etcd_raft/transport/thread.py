@@ -7,7 +7,7 @@ and goes through a `Mailbox`; beside that, the node only reads single values of 
 HTTP/2 and tasks share nothing but constants, `lru_cache`s and a set, each of whose operations is atomic.
 
 If the main thread is behind, the other one stands still, and TCP holds the peers back. The main thread never waits: it
-drops messages, as it does for a slow peer. Heartbeats, receipts and answers all begin in the main thread, so a member
+drops messages, as it does for a slow peer. Heartbeats, receipts and responses all begin in the main thread, so a member
 whose node hangs is silent.
 """
 
@@ -34,7 +34,7 @@ INBOX_BYTES = 8 << 20
 
 
 class PeerThread:
-    """Its public methods are for the main thread."""
+    """Runs the peer connections on a second thread. Call its public methods from the main thread."""
 
     def __init__(self, transport: PeerTransport) -> None:
         self._transport = transport
@@ -54,7 +54,7 @@ class PeerThread:
         log.info("connections between members run on a second thread")
 
     async def has_failed(self) -> bool:
-        """Returns when the thread has ended."""
+        """Waits until the thread exits, and returns whether it failed."""
         await self._ended.wait()
         return self._has_failed
 

@@ -1,4 +1,4 @@
-"""Encodes Raft's messages as MessagePack. Decoding checks their types and refuses messages that do not fit."""
+"""Encodes Raft's messages as MessagePack. Decoding checks their types and rejects messages that do not fit."""
 
 import msgspec
 

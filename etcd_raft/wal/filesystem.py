@@ -18,6 +18,8 @@ _WRITE = 2
 
 
 class File(Protocol):
+    """An open WAL or snapshot file, real or simulated."""
+
     def write_at(self, offset: int, data: bytes) -> None: ...
     def begin_sync(self, offset: int, size: int) -> None:
         """Has the disk begin to write these bytes. They are durable only after `sync`, which then takes less time."""
@@ -30,6 +32,8 @@ class File(Protocol):
 
 
 class FileSystem(Protocol):
+    """The filesystem operations of the WAL and snapshots, real or simulated."""
+
     def make_directory(self, path: str) -> None:
         """Creates parents, too; all of them are durable when it returns."""
 
@@ -69,13 +73,15 @@ class DiskFile:
         os.ftruncate(self._descriptor, size)
 
     def close(self) -> None:
-        """Call it only once: later the descriptor may belong to another file."""
+        """Closes the file. Later calls do nothing, since the descriptor may then belong to another file."""
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor != -1:
             os.close(descriptor)
 
 
 class DiskFileSystem:
+    """Implements `FileSystem` on the real disk."""
+
     def __init__(self, syncs: bool = True) -> None:
         """Without `syncs`, what was written survives a crash of the process, but not one of the machine."""
         self._syncs = syncs
@@ -122,8 +128,9 @@ class DiskFileSystem:
         os.rename(old, new)
 
     def remove(self, path: str) -> None:
-        """The name goes at once, the data a little later: whoever lets go of a file last waits until the kernel has
-        freed it, half a second for a gigabyte, and all writes would wait behind the log's thread.
+        """Unlinks a file at once and frees its blocks on another thread.
+
+        The last close takes half a second per gigabyte, and all writes would wait behind the WAL's thread.
         """
         with contextlib.ExitStack() as later:
             with contextlib.suppress(OSError):  # what cannot be opened can still be removed

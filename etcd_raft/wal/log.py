@@ -99,6 +99,8 @@ class _Replay:
 
 
 class WriteAheadLog:
+    """A segmented, checksummed log of Raft entries, hard state and snapshot markers."""
+
     def __init__(self, filesystem: FileSystem, directory: str, segment_bytes: int, watermark: Watermark | None) -> None:
         self._watermark = watermark
         self._fs = filesystem
@@ -177,7 +179,7 @@ class WriteAheadLog:
         return log, Recovered(replay.identity, replay.hard_state, tuple(replay.entries), bare, markers, cut)
 
     def reread(self, bare: Sequence[LogEntry]) -> Iterator[LogEntry]:
-        """The same entries with their data, as they are read. Call it before anything is appended."""
+        """Yields recovered entries with their data read back from disk. Call it before anything is appended."""
         left = iter(bare)
         wanted = next(left, None)
         for segment, after in itertools.zip_longest(self._segments, self._segments[1:]):

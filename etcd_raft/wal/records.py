@@ -53,7 +53,7 @@ class CorruptionError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Marker:
-    """A snapshot with this last entry is durable."""
+    """A WAL record stating that the snapshot up to this entry is durable."""
 
     index: int
     term: int
@@ -70,6 +70,8 @@ Record = LogEntry | HardState | Marker | Identity
 
 
 class Frame(NamedTuple):
+    """The checksummed records of one WAL append."""
+
     sequence: int
     payload: bytes
     #: The offset after the frame, where the next one starts.

@@ -33,6 +33,8 @@ _NAME = re.compile(r"^([0-9a-f]{16})-([0-9a-f]{16})\.snap$")
 
 
 class SnapshotHeader(msgspec.Struct, frozen=True):
+    """A snapshot file's owner, last log entry and membership."""
+
     identity: Identity
     meta: SnapshotMeta
     #: The members' names and addresses at that point, encoded by the node.
@@ -84,13 +86,15 @@ class SnapshotWriter:
         return SnapshotFile(self._path, self._header, len(self._start), self._offset + _CHUNK.size)
 
     def abort(self) -> None:
-        """Does nothing if the file is finished."""
+        """Removes the temporary file. Does nothing after `finish`."""
         self._file.close()
         with contextlib.suppress(FileNotFoundError):
             self._fs.remove(self._temporary)
 
 
 class SnapshotStore:
+    """Creates, verifies and purges the snapshot files of a directory."""
+
     def __init__(self, filesystem: FileSystem, directory: str) -> None:
         self._fs = filesystem
         self._directory = directory

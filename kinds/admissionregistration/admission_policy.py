@@ -1,6 +1,6 @@
-"""ValidatingAdmissionPolicies, MutatingAdmissionPolicies and their bindings: what the server refuses and shows.
+"""ValidatingAdmissionPolicies, MutatingAdmissionPolicies and their bindings: validation and table columns.
 
-Validation compiles the expressions as for evaluation, where the fields of objects are unknown.
+Validation compiles the CEL expressions as for evaluation, where objects are dynamically typed.
 """
 
 import re
@@ -65,7 +65,7 @@ def _policy(obj: Obj, old: Obj | None = None, *, mutating: bool = False) -> Erro
 
 
 def mutable(constraints: Obj, path: Path) -> Errors:
-    """Mutating policies only apply to operations whose requests contain an object; `*` means all of these."""
+    """Validates that a mutating policy matches only operations that carry an object; `*` means all of these."""
     place = path.child("resourceRules", "operations")
     for rule in constraints.get("resourceRules") or ():
         for operation in rule.get("operations") or ():

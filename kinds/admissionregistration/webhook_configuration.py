@@ -1,7 +1,4 @@
-"""ValidatingWebhookConfigurations and MutatingWebhookConfigurations.
-
-What the server fills in, refuses and shows in tables.
-"""
+"""ValidatingWebhookConfigurations and MutatingWebhookConfigurations: validation, warnings and table columns."""
 
 from collections.abc import Mapping
 
@@ -27,7 +24,7 @@ def reserved(obj: Obj) -> Errors:
 
 
 def old_names(obj: Obj, old: Obj | None) -> list[str]:
-    """A warning about an object that had a reserved name before it was one."""
+    """Warns about an existing object whose name has since been reserved for static manifests."""
     return [f"metadata.name: {RESERVED}"] if reserved(obj) else []
 
 
@@ -36,7 +33,7 @@ def _hook(hook: Obj, path: Path) -> Errors:
 
 
 def condition(one: Obj, path: Path, *, params: bool = False) -> Errors:
-    """The expression must return bool; with `params` it may use the parameters."""
+    """Validates a match condition: its CEL expression must return bool. With `params` it may use the parameters."""
     text, path = (one.get("expression") or "").strip(), path.child("expression")
     if not text:
         return [required(path)]
@@ -92,7 +89,7 @@ def _resources(listed: list[str], path: Path) -> Errors:
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    """One for each review that a rule names without wildcards: admission does not judge reviews."""
+    """Warns about reserved names, and about rules that name review resources, which are excluded from admission."""
     return old_names(obj, old) + [
         f"{Path('webhooks').index(index).child('rules').index(number)}: {one} is excluded from admission webhooks; "
         "this rule will have no effect"

@@ -1,4 +1,4 @@
-"""APIServices: what the server fills in, resets, refuses and shows in tables."""
+"""APIServices: write strategy, validation and table columns."""
 
 from apimachinery import Obj, names
 from apimachinery.conditions import condition
@@ -10,7 +10,7 @@ LOCAL = {"type": "Available", "status": "True", "reason": "Local", "message": "L
 
 
 def make_available(obj: Obj, now: str) -> None:
-    """This server answers every APIService that names no Service, so these are always available."""
+    """Sets the Available condition on a local APIService: it names no Service, so this apiserver serves it."""
     if (obj.get("spec") or {}).get("service") is not None:
         return
     obj["status"] = {"conditions": [{**LOCAL, "lastTransitionTime": now}]}

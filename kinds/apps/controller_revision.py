@@ -1,4 +1,4 @@
-"""ControllerRevisions: what the server refuses and shows in tables."""
+"""ControllerRevisions: validation and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required

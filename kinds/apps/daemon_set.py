@@ -1,4 +1,4 @@
-"""DaemonSets: what the server fills in, resets, refuses and shows in tables."""
+"""DaemonSets: defaulting, write strategy, validation and table columns."""
 
 from apimachinery import Obj, errors
 from apimachinery.fields import Errors, Path, invalid, required
@@ -36,7 +36,10 @@ def update(daemon_set: Obj, old: Obj, now: str) -> None:
 
 
 def without_template_generation(metadata: Obj) -> Obj:
-    """The metadata for answers without a spec: they omit the annotation, which replaced a field of the spec."""
+    """Returns the metadata without the template generation annotation, for metadata-only responses.
+
+    The annotation replaced a field of the spec.
+    """
     rest = {name: value for name, value in (metadata.get("annotations") or {}).items() if name != TEMPLATE_GENERATION}
     kept = {name: value for name, value in metadata.items() if name != "annotations"}
     return {**kept, "annotations": rest} if rest else kept

@@ -1,4 +1,4 @@
-"""Deployments and ReplicaSets: what the server fills in, refuses and shows in tables."""
+"""Deployments and ReplicaSets: defaulting, validation and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid
@@ -10,7 +10,9 @@ from kinds.podspec.workloads import number, runs_for_ever, template
 
 
 def validate(obj: Obj) -> Errors:
-    """For both kinds: upstream's messages, too, have the same words."""
+    """Validates the selector and pod template of a Deployment or ReplicaSet; upstream uses the same
+    messages for both.
+    """
     spec = obj.get("spec") or {}
     return [*template(spec, "deployment"), *runs_for_ever(spec, "ReplicaSet")]
 

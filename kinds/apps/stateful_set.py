@@ -1,4 +1,4 @@
-"""StatefulSets: what the server fills in, refuses, warns of and shows in tables."""
+"""StatefulSets: defaulting, validation, warnings and table columns."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, Warnings, forbidden, invalid
@@ -34,7 +34,7 @@ def validate(obj: Obj) -> Errors:
 
 
 def create(obj: Obj) -> Errors:
-    """The templates of claims never change, so that only those of a new object are judged."""
+    """Validates a new StatefulSet, including its volumeClaimTemplates, which are immutable afterwards."""
     place = SPEC.child("volumeClaimTemplates")
     yield from validate(obj)
     for where, claim in place.items(obj["spec"].get("volumeClaimTemplates")):
@@ -56,9 +56,9 @@ def _template(spec: Obj) -> Errors:
         supplied = [{"name": name, "persistentVolumeClaim": {"claimName": name}} for name in dict.fromkeys(claims)]
         kept = [volume for volume in inner.get("volumes") or () if volume.get("name") not in claims]
         inner["volumes"] = supplied + kept
-    judged = {**spec, "template": {**pod, "spec": inner}}
+    effective_spec = {**spec, "template": {**pod, "spec": inner}}
     meta = pod.get("metadata") or {}
-    yield from template(judged, "statefulset", broken="")
+    yield from template(effective_spec, "statefulset", broken="")
     yield from labels(meta.get("labels"), TEMPLATE.child("labels"))
     yield from valid_annotations(meta.get("annotations"), TEMPLATE.child("annotations"))
     yield from pod_annotations(meta.get("annotations") or {}, inner, TEMPLATE.child("annotations"))

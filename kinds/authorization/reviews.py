@@ -1,4 +1,4 @@
-"""Questions about users and their rights, which are answered and never stored, and requests for tokens."""
+"""Authentication and authorization reviews, and TokenRequests: virtual resources that are never stored."""
 
 from apimachinery.kind import Kind
 

@@ -43,7 +43,7 @@ class _Field(Struct, frozen=True):
 
 
 class Schedule(Struct, frozen=True):
-    """When something recurs: by calendar fields, or every so many seconds."""
+    """A parsed cron schedule: calendar fields, or a fixed interval in seconds."""
 
     fields: tuple[_Field, ...] = ()
     every: int = 0
@@ -90,7 +90,7 @@ def _settled(moment: datetime, zone: tzinfo) -> datetime:
 
 
 def parse(text: str) -> Schedule:
-    """Raises ValueError with upstream's text for an invalid schedule. The caller handles a `TZ=` prefix."""
+    """Parses a cron schedule. Raises ValueError with upstream's message. The caller applies a `TZ=` prefix."""
     if not text:
         raise ValueError("empty spec string")
     if text.startswith(("TZ=", "CRON_TZ=")):

@@ -1,4 +1,4 @@
-"""CronJobs: what the server fills in, refuses, warns of and shows in tables."""
+"""CronJobs: defaulting, validation, warnings and table columns."""
 
 import re
 

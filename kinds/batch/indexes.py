@@ -1,4 +1,4 @@
-"""Lists of a Job's indexes: `1,3-5,7`."""
+"""Parses the completion index lists of Indexed Jobs, such as `1,3-5,7`."""
 
 from contextlib import suppress
 
@@ -21,7 +21,7 @@ def count_indexes(text: str, completions: int) -> int:
 
 
 def members(text: str) -> set[int]:
-    """The indexes of a valid list."""
+    """Expands a valid index list such as `1,3-5` into a set."""
     found: set[int] = set()
     for part in text.split(",") if text else ():
         first, dash, end = part.partition("-")

@@ -1,4 +1,4 @@
-"""CertificateSigningRequests: what the server resets, refuses and shows in tables."""
+"""CertificateSigningRequests: write strategy, validation and table columns."""
 
 import base64
 import re
@@ -34,7 +34,7 @@ _EXCLUSIVE = "Approved and Denied conditions are mutually exclusive"
 
 
 def create(request: Obj, now: str) -> None:
-    """The server sets the requester's identity, from the request itself."""
+    """Clears the client-supplied requester identity of a new CSR; the server sets it from the authenticated user."""
     for field in ("username", "uid", "groups", "extra"):
         request.setdefault("spec", {}).pop(field, None)
 
@@ -49,7 +49,7 @@ def status_update(request: Obj, old: Obj, now: str) -> None:
 
 
 def approval_update(request: Obj, old: Obj, now: str) -> None:
-    """Only conditions may change through the approval subresource."""
+    """Prepares a write to the approval subresource, which may only change conditions."""
     _date_conditions(request, old, now)
     given, request["spec"], request["status"] = request.get("status") or {}, old["spec"], dict(old.get("status") or {})
     take(request["status"], given, "conditions")

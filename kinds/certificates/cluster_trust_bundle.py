@@ -1,4 +1,4 @@
-"""ClusterTrustBundles: what the server refuses and shows in tables."""
+"""ClusterTrustBundles: validation and table columns."""
 
 from collections import defaultdict
 from dataclasses import replace

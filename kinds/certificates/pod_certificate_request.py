@@ -1,7 +1,7 @@
-"""PodCertificateRequests (KEP-4317): what the server fills in, refuses and shows in tables.
+"""PodCertificateRequests (KEP-4317): validation and table columns.
 
-Kubelets create them for volumes with `podCertificate`; a signer answers once, by the status. Who may sign, and whether
-the certificate begins now, is checked in `apiserver/admission/certificates.py`.
+Kubelets create them for `podCertificate` volumes; a signer responds once, in the status.
+`apiserver/admission/certificates.py` checks who may sign, and that the certificate's validity begins now.
 """
 
 import base64
@@ -66,7 +66,7 @@ def _request(der: bytes) -> Errors:
 
 
 def validate_status(new: Obj, old: Obj) -> Errors:
-    """A request is answered once, with one of the three conditions; only a certificate adds other fields."""
+    """Validates a status update: Issued, Denied or Failed is set once, and only Issued allows other fields."""
     after, before = new.get("status") or {}, old.get("status") or {}
     listed, place = after.get("conditions") or [], STATUS.child("conditions")
     found: list[FieldError] = []

@@ -1,4 +1,4 @@
-"""Leases: what the server refuses and shows in tables."""
+"""Leases: validation and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, not_supported

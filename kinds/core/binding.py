@@ -1,4 +1,4 @@
-"""Bindings: what the server refuses."""
+"""Bindings of pods to nodes: validation."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid, not_supported, required

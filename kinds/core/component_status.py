@@ -1,4 +1,4 @@
-"""ComponentStatus: what the server shows in tables."""
+"""ComponentStatuses: table columns."""
 
 from apimachinery import Obj
 from apimachinery.kind import Kind

@@ -1,4 +1,4 @@
-"""Endpoints: what the server fills in, refuses, warns of and shows in tables."""
+"""Endpoints: validation, warnings and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, Warnings, required

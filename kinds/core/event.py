@@ -1,4 +1,4 @@
-"""Events: what the server fills in, refuses, converts and shows in tables, and by which fields they are selected."""
+"""Events: validation, conversion between the two API groups, field selectors and table columns."""
 
 from dataclasses import replace
 from typing import Any
@@ -70,7 +70,7 @@ SELECTABLE_IN_EVENTS_GROUP = replace(
 
 
 def validate(event: Obj, controller: str = "reportingComponent") -> Errors:
-    """For new and changed events, in the form of v1; metadata is checked elsewhere."""
+    """Validates a new or updated Event in its core `v1` form; metadata is validated elsewhere."""
     involved = (event.get("involvedObject") or {}).get("namespace") or ""
     namespace = (event.get("metadata") or {}).get("namespace") or ""
     place = Path("involvedObject", "namespace")
@@ -123,19 +123,19 @@ def validate_update(new: Obj, old: Obj) -> Errors:
 
 
 def to_events(obj: dict[str, Any]) -> dict[str, Any]:
-    """`v1` to `events.k8s.io/v1`, where an empty text is left out, such as the controller of a kubelet's event."""
+    """Converts an Event from `v1` to `events.k8s.io/v1`, which omits empty strings."""
     return {_NEW_NAMES.get(name, name): value for name, value in obj.items() if value != ""}
 
 
 def to_core(obj: dict[str, Any]) -> dict[str, Any]:
-    """`events.k8s.io/v1` to `v1`, which always has these two."""
+    """Converts an Event from `events.k8s.io/v1` to `v1`, which always has reportingComponent and reportingInstance."""
     return {"reportingComponent": "", "reportingInstance": ""} | {
         _OLD_NAMES.get(name, name): value for name, value in obj.items()
     }
 
 
 def row(obj: Obj, now: float) -> Cells:
-    """The object has the stored form, that of `v1`."""
+    """Returns the table cells of an Event in its stored `v1` form."""
     subject, series, source = obj.get("involvedObject") or {}, obj.get("series"), obj.get("source") or {}
     first_seen = ages.since(obj.get("firstTimestamp") or obj.get("eventTime"), now)
     last_seen, count = first_seen, obj.get("count") or 1

@@ -1,4 +1,4 @@
-"""LimitRanges: what the server fills in and refuses."""
+"""LimitRanges: defaulting and validation."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, once, required

@@ -1,4 +1,4 @@
-"""Namespaces: what the server fills in, refuses and shows in tables."""
+"""Namespaces: defaulting, validation and table columns."""
 
 from dataclasses import replace
 
@@ -29,7 +29,7 @@ def create(namespace: Obj, now: str) -> None:
 
 
 def standard_finalizer(name: str, path: Path) -> Errors:
-    """A finalizer of the core group: a known one, or one with a domain."""
+    """Validates that a finalizer is a standard name or is qualified with a domain."""
     if "/" in name or name in STANDARD_FINALIZERS:
         return []
     return [invalid(path, name, "name is neither a standard finalizer name nor is it fully qualified")]

@@ -1,4 +1,4 @@
-"""Nodes: what the server fills in, refuses, warns of and shows in tables."""
+"""Nodes: defaulting, validation, warnings and table columns."""
 
 import re
 from dataclasses import replace
@@ -32,7 +32,7 @@ def default(obj: Obj) -> None:
 
 
 def fill_allocatable(obj: Obj, is_new: bool = False) -> None:
-    """Unless a node says otherwise, pods may use all that it has."""
+    """Defaults a Node's `status.allocatable` to its capacity."""
     status = obj["status"]
     if status.get("allocatable") is None:
         status.pop("allocatable", None)
@@ -61,7 +61,7 @@ def validate(obj: Obj) -> Errors:
 
 
 def taints(listed: list[Obj], path: Path) -> Errors:
-    """Upstream's errors name them as if they stood in the metadata."""
+    """Validates a Node's taints. Upstream reports the errors under `metadata`."""
     seen: set[tuple[str, str]] = set()
     for place, taint in path.items(listed):
         yield from _taint(taint, place)
@@ -133,7 +133,7 @@ def row(obj: Obj, now: float) -> Cells:
 
 
 def roles(obj: Obj) -> list[str]:
-    """A node's roles, from both kinds of label."""
+    """Returns a Node's roles from its `node-role.kubernetes.io/*` and `kubernetes.io/role` labels."""
     labels = (obj.get("metadata") or {}).get("labels") or {}
     found = {key.removeprefix(ROLE_PREFIX) for key in labels if key.startswith(ROLE_PREFIX)}
     found.add(labels.get("kubernetes.io/role", ""))

@@ -1,4 +1,4 @@
-"""PersistentVolumes: what the server fills in, resets, refuses, warns of and shows in tables."""
+"""PersistentVolumes: defaulting, write strategy, validation, warnings and table columns."""
 
 import copy
 import posixpath
@@ -85,7 +85,7 @@ _IN_LINE = "in the context of inline volumes"
 
 
 def inline(spec: Obj, path: Path) -> Errors:
-    """A spec that is part of a VolumeAttachment, without a PersistentVolume."""
+    """Validates the `inlineVolumeSpec` of a VolumeAttachment."""
     yield from [
         forbidden(path.child(field), f"may not be specified {_IN_LINE}")
         for field in ("claimRef", "capacity", "nodeAffinity", "storageClassName")

@@ -1,4 +1,4 @@
-"""PersistentVolumeClaims: what the server fills in, resets, refuses, warns of and shows in tables."""
+"""PersistentVolumeClaims: write strategy, validation, warnings and table columns."""
 
 import copy
 
@@ -43,7 +43,7 @@ def normalize_data_sources(claim: Obj, old: Obj | None = None) -> None:
 
 
 def validate_update(claim: Obj, old: Obj) -> Errors:
-    """Once bound, a claim can only change its size and attributes class; before, the binder may also set its volume."""
+    """Validates a PVC update: a bound PVC may change its size and attributes class; an empty volumeName may be set."""
     spec, before = copy.deepcopy(claim.get("spec") or {}), copy.deepcopy(old.get("spec") or {})
     if not before.get("volumeName"):
         before["volumeName"] = spec.get("volumeName")

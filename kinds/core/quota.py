@@ -1,7 +1,7 @@
-"""The usage of an object that counts against a ResourceQuota; used by admission, which adds it, and by the controller,
-which counts again.
+"""ResourceQuota evaluators: the usage of an object, for quota admission and the quota controller.
 
-Names are those of `spec.hard`: `pods`, `requests.cpu`, `count/deployments.apps`, `services.nodeports`, and so on.
+Resource names are those of `spec.hard`: `pods`, `requests.cpu`, `count/deployments.apps`, `services.nodeports` and so
+on.
 """
 
 from collections.abc import Callable, Iterable
@@ -35,8 +35,10 @@ _CLASS_STORAGE = ".storageclass.storage.k8s.io/requests.storage"
 
 
 class Around(NamedTuple):
-    """What the usage of a claim for devices depends on: all DeviceClasses, and the namespace's pods, by name, and such
-    claims. Only claims for extended resources ask for these two.
+    """The objects on which a ResourceClaim's quota usage depends.
+
+    These are all DeviceClasses, and lookups of the namespace's pods (by name) and ResourceClaims. Only claims for
+    extended resources use the lookups.
     """
 
     classes: Iterable[Obj] = ()
@@ -48,7 +50,9 @@ ALONE = Around()
 
 
 def usage(group: str, plural: str, obj: Obj, now: float, around: Around = ALONE) -> Amounts:
-    """The usage of `obj`. Finished pods only count as objects. `DEVICE_CLAIMS` need `around`."""
+    """Returns an object's quota usage. Terminated pods count only towards `count/pods`; ResourceClaims
+    need `around`.
+    """
     used: Amounts = {f"count/{plural}.{group}" if group else f"count/{plural}": ONE}
     if (group, plural) == ("", "pods"):
         if _is_live(obj, now):
@@ -86,7 +90,7 @@ def covers(quota: Obj, hard: Iterable[str], group: str, plural: str, obj: Obj) -
 
 
 def matching(group: str, plural: str, wanted: Iterable[Obj], obj: Obj) -> list[Obj]:
-    """The scopes that the object is in; only pods and claims have any."""
+    """Returns the quota scopes that match the object; only pods and PVCs have scopes."""
     fits = {("", "pods"): _in_scope, CLAIMS: _has_attributes}.get((group, plural))
     return [one for one in wanted if fits is not None and fits(one, obj)]
 
@@ -98,12 +102,12 @@ def scopes(quota: Obj) -> list[Obj]:
 
 
 def is_counted_alike(old: Obj, new: Obj) -> bool:
-    """Whether a change of a claim's status leaves its usage, and the quotas that apply to it, as they are."""
+    """Returns whether a PVC status change leaves its quota usage and matching scopes unchanged."""
     return _of_claim(old) == _of_claim(new) and _attributes_classes(old) == _attributes_classes(new)
 
 
 def unnamed(hard: Iterable[str], pod: Obj) -> str:
-    """Resources that containers must specify and do not: `cpu for: a,b; memory for: a`; "" if there are none."""
+    """Lists the requests and limits that the quota requires but containers omit, as `cpu for: a,b`; "" if none."""
     spec = pod.get("spec") or {}
     if any((spec.get("resources") or {}).get(key) for key in ("requests", "limits")):
         return ""
@@ -180,13 +184,13 @@ def _of_its_pod(claim: Obj, now: float, around: Around) -> Amounts:
     own = claim["metadata"]["name"]
     named = ((pod.get("status") or {}).get("extendedResourceClaimStatus") or {}).get("resourceClaimName")
     if not named:
-        made = [one["metadata"] for one in around.claims() if served_pod(one) == owner]
-        named = min(((one["creationTimestamp"], one["name"]) for one in made), default=("", own))[1]
+        candidates = [one["metadata"] for one in around.claims() if served_pod(one) == owner]
+        named = min(((one["creationTimestamp"], one["name"]) for one in candidates), default=("", own))[1]
     return usage("", "pods", pod, now) if named == own else {}
 
 
 def served_pod(claim: Obj) -> Obj:
-    """The reference to the pod that a claim for extended resources says to be for; empty for other claims."""
+    """Returns the pod owner reference of a ResourceClaim for extended resources; empty for other claims."""
     metadata = claim["metadata"]
     if (metadata.get("annotations") or {}).get("resource.kubernetes.io/extended-resource-claim") != "true":
         return {}

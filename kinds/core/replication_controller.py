@@ -1,4 +1,4 @@
-"""ReplicationControllers and PodTemplates: what the server fills in, refuses, warns of and shows in tables."""
+"""ReplicationControllers and PodTemplates: defaulting, validation, warnings and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, invalid, required

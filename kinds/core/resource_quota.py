@@ -1,4 +1,4 @@
-"""ResourceQuotas: what the server fills in, refuses, warns of and shows in tables."""
+"""ResourceQuotas: validation, warnings and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, required

@@ -1,4 +1,4 @@
-"""Secrets and ConfigMaps: what the server fills in, refuses, warns of and shows in tables."""
+"""Secrets and ConfigMaps: defaulting, validation, warnings and table columns."""
 
 import base64
 import json
@@ -83,7 +83,7 @@ def _json_object(data: Obj, key: str) -> Errors:
 
 
 def warnings(obj: Obj, old: Obj | None) -> list[str]:
-    """A TLS pair is accepted with any contents, but pods that mount an invalid one will fail."""
+    """Warns about an unreadable or mismatched key pair in a TLS Secret. It is accepted, but pods that use it fail."""
     if obj.get("type") != "kubernetes.io/tls":
         return []
     from cryptography import x509

@@ -1,4 +1,4 @@
-"""ServiceAccounts: what the server resets, warns of and shows in tables."""
+"""ServiceAccounts: write strategy, warnings and table columns."""
 
 from apimachinery import Obj
 from apimachinery.kind import Kind, Rules
@@ -8,7 +8,7 @@ _MOUNTABLE = "kubernetes.io/enforce-mountable-secrets"
 
 
 def clean_secret_references(account: Obj) -> None:
-    """The secrets of a ServiceAccount only have names; all other fields of the references are removed."""
+    """Removes all fields except `name` from a ServiceAccount's secret references."""
     for secret in account.get("secrets") or ():
         for field in [field for field in secret if field != "name"]:
             del secret[field]

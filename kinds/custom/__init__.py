@@ -1,6 +1,6 @@
-"""Custom kinds: applies the schema of a CustomResourceDefinition to objects.
+"""Custom resources: applies the schema of a CustomResourceDefinition (CRD) to objects.
 
-Begin with `version.CustomVersion`, which has everything that the server needs to know about one version of a
-definition. Each of the other modules does one thing with a compiled schema: prune, default, validate, or give the types
-for server-side apply. Nothing is imported here, since clusters without custom kinds need none of it.
+Start with `version.CustomVersion`, which describes one version of a CRD. The other modules use a compiled schema to
+prune, default, validate, or derive the types for server-side apply. Nothing is imported here, since clusters without
+CRDs need none of it.
 """

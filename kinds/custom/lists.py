@@ -1,4 +1,4 @@
-"""Checks what schemas say of values besides their types: items that must differ, and resources within resources."""
+"""Validates `x-kubernetes-list-type` uniqueness and embedded resources in custom resources."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -25,7 +25,7 @@ def _below(value: Any, schema: Schema, path: Path) -> Iterator[tuple[Any, Schema
 
 
 def check(value: Any, schema: Schema | None, path: Path) -> Errors:
-    """Errors for repeated items in the value and everything below it."""
+    """Yields errors for duplicate items in set and map lists, at any depth."""
     if schema is None or not schema.has_lists:
         return
     if isinstance(value, list) and schema.list_type == "set":

@@ -14,12 +14,12 @@ _LONGEST = 1 << 63
 
 
 def pruned(value: Any, schema: Schema | None, findings: Findings | None, root: bool = False) -> Any:
-    """A copy without unknown fields, whose places are added to `findings`, and without nulls that have no meaning.
+    """Returns a copy without unknown fields, whose paths go to `findings`, and without non-nullable nulls.
 
-    In a server-side apply a null means that the field must be absent, so it stays, and validation refuses it.
+    In a server-side apply a null means that the field must be absent, so it stays, and validation rejects it.
 
     At the root and in embedded resources, kind, apiVersion and metadata are known fields. Raises DecodeError for
-    invalid metadata of an embedded resource; without `findings` its invalid fields are removed, as from what is stored.
+    invalid metadata of an embedded resource; without `findings` (stored objects), invalid fields are dropped.
     """
     walk = _Walk(findings is not None and findings.partial, is_stored=findings is None)
     result = walk.value(value, schema, None, root)

@@ -17,7 +17,7 @@ NOTHING: "dict[str, Schema]" = {}
 
 
 class Schema:
-    """One node. `additional` is None if absent, True or False, or the schema for additional fields."""
+    """A node of a compiled CRD schema. `additional` is additionalProperties: None, a bool or a schema."""
 
     __slots__ = (
         "additional", "all_of", "any_of", "compiled", "default", "embedded", "enum", "exclusive_maximum",
@@ -82,7 +82,7 @@ class Schema:
         self.required: tuple[str, ...] = tuple(raw.get("required") or ())
 
     def below(self) -> "Iterator[Schema]":
-        """The schemas of fields and items, without alternatives."""
+        """Yields the schemas of properties and items, but not of allOf, anyOf, oneOf and not."""
         yield from self.properties.values()
         if self.items is not None:
             yield self.items

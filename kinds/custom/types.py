@@ -35,13 +35,13 @@ _FORMATTED = _FormattedNode()
 
 
 class CustomObject(ObjectNode):
-    """An object of a custom kind, or one inside of it."""
+    """The schema node of a custom resource, or of an object nested in it."""
 
     custom = True
 
 
 def root(name: str, schema: Schema | None) -> Field:
-    """The type of a whole custom object."""
+    """Returns the server-side apply type of a whole custom resource."""
     node = CustomObject(name)
     if schema is not None:
         node.fields = {key: field(key, one) for key, one in schema.properties.items()}

@@ -47,6 +47,8 @@ def validate(value: Any, schema: Schema, before: Any = ABSENT, below: str = "") 
 
 
 class Validator:
+    """Validates values against the OpenAPI constraints of a CRD schema."""
+
     def __init__(self, below: str = "") -> None:
         self._base = Path(below) if below else None
 
@@ -207,7 +209,7 @@ class Validator:
 
 
 def is_unchanged(new: Any, old: Any, schema: Schema | None) -> bool:
-    """The order of a keyed list's items does not count."""
+    """Returns whether a value is unchanged for ratcheting; the order of items in a map list is ignored."""
     if same(new, old):
         return True
     if schema is None or not schema.has_lists or type(new) is not type(old):
@@ -221,7 +223,7 @@ def is_unchanged(new: Any, old: Any, schema: Schema | None) -> bool:
 
 
 def correlated(new: list[Any], old: Any, schema: Schema) -> list[Any]:
-    """The old state of each item; only items of keyed lists have one."""
+    """Returns the old counterpart of each list item, or ABSENT; only items of map lists can be correlated."""
     if schema.list_type != "map" or not schema.list_keys or not isinstance(old, list):
         return [ABSENT] * len(new)
     former = {_key(item, schema): item for item in reversed(old) if isinstance(item, dict)}  # the first one counts

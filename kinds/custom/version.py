@@ -28,10 +28,11 @@ _OWN_FINALIZERS = frozenset(("orphan", "foregroundDeletion", "kubernetes"))
 
 
 class CustomVersion:
-    """Cheap to create: the schema, which may be large, is read with `load` and compiled when it is first needed.
+    """One version of a CRD, with the pruning, defaulting and validation of its custom resources.
 
-    `version` is the entry in `spec.versions`, without its schema if you like; `load` returns the whole schema, or None.
-    Definitions with equal `digest` are equal, on every apiserver.
+    Cheap to create: the schema may be large, so it is read with `load` (None: no schema) and compiled on first use.
+    `version` is the entry in `spec.versions`, optionally without its schema. CRDs with equal `digest` are equal, on
+    every apiserver.
     """
 
     def __init__(
@@ -104,7 +105,7 @@ class CustomVersion:
             fill(obj["status"], status)
 
     def read(self, stored: Obj) -> Obj:
-        """A stored object with today's pruning and defaults; its version stays the same."""
+        """Returns a stored object pruned and defaulted by the current schema of its own version."""
         version = self.versions.get(stored["apiVersion"].rpartition("/")[2])
         if version is None:
             return stored
@@ -118,7 +119,7 @@ class CustomVersion:
 
     @cached_property
     def strategy(self) -> Kind:
-        """What the server does with objects of this kind, said as for built-in ones."""
+        """Returns the REST strategy of this custom resource, in the same form as for built-in kinds."""
         return Kind(
             defaults=self.default,
             generation=EVERY_FIELD,
@@ -144,6 +145,7 @@ class CustomVersion:
     # -- Validation, without the general rules for metadata
 
     def judge(self, obj: Obj, old: Any = ABSENT) -> Errors:
+        """Validates a custom resource against its schema, scale paths and CEL rules."""
         found: list[FieldError] = []
         schema = self.schema
         if schema is not None:

@@ -1,4 +1,4 @@
-"""EndpointSlices: what the server fills in, refuses, warns of and shows in tables."""
+"""EndpointSlices: write strategy, validation, warnings and table columns."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, Warnings, invalid, required
@@ -11,7 +11,7 @@ _HOSTNAME = "kubernetes.io/hostname"
 
 
 def drop_topology(obj: Obj, old: Obj | None = None) -> None:
-    """Version 1 only reads `deprecatedTopology`: endpoints that do not change keep it, others only a node's name."""
+    """Drops `deprecatedTopology`, read-only in v1, if the endpoints changed; a known hostname becomes `nodeName`."""
     endpoints, before = obj.get("endpoints") or (), (old or {}).get("endpoints") or ()
     if old is not None and same(endpoints, before):
         return

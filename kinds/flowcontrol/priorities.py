@@ -1,4 +1,4 @@
-"""FlowSchemas and PriorityLevelConfigurations: what the server refuses and shows in tables."""
+"""FlowSchemas and PriorityLevelConfigurations: validation and table columns."""
 
 import math
 import re
@@ -61,7 +61,7 @@ PARTS = {"NonResourcePolicyRule": _other_rule, "ResourcePolicyRule": _resource_r
 
 
 def precedence(obj: Obj) -> tuple[int, str]:
-    """The order in which flow schemas are asked."""
+    """Returns the sort key by which FlowSchemas are matched: matchingPrecedence, then name."""
     return (obj.get("spec") or {}).get("matchingPrecedence") or 0, name(obj)
 
 

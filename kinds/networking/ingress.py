@@ -1,4 +1,4 @@
-"""Ingresses and their classes: what the server refuses, warns of and shows in tables."""
+"""Ingresses and IngressClasses: validation, warnings and table columns."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import Errors, Path, invalid
@@ -39,7 +39,7 @@ def _path(one: Obj, path: Path) -> Errors:
 
 
 def _backend(backend: Obj, path: Path) -> Errors:
-    """A resource is only judged if there is no service beside it."""
+    """Validates a backend's `resource`, unless it also has a `service`."""
     resource = backend.get("resource") if backend.get("service") is None else None
     return [] if resource is None else _reference(resource, path.child("resource"))
 

@@ -1,4 +1,4 @@
-"""NetworkPolicies: what the server fills in, refuses, warns of and shows in tables."""
+"""NetworkPolicies: validation, warnings and table columns."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, Path, Warnings, invalid, not_supported

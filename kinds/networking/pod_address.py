@@ -1,6 +1,6 @@
-"""PodAddresses: the part of a pod that enforces NetworkPolicies, for services that may not read pods.
+"""PodAddresses: the pod fields needed to enforce NetworkPolicies, for components that may not read pods.
 
-The apiserver makes them from the stored pods for each request. Nobody writes them, and they are always current.
+The apiserver derives them from the stored pods on each request, so they are read-only and always current.
 """
 
 from apimachinery import Obj
@@ -10,7 +10,7 @@ _METADATA = ("name", "namespace", "uid", "resourceVersion", "deletionTimestamp",
 
 
 def from_pod(pod: Obj) -> Obj:
-    """`addresses` is empty for pods that have ended and for those that use the node's network."""
+    """Returns the PodAddress of a pod. `addresses` is empty for terminated and hostNetwork pods."""
     spec, status, metadata = pod.get("spec") or {}, pod.get("status") or {}, pod["metadata"]
     sidecars = [one for one in spec.get("initContainers") or () if one.get("restartPolicy") == "Always"]
     own = not spec.get("hostNetwork") and status.get("phase") not in ("Succeeded", "Failed")

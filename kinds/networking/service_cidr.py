@@ -1,4 +1,4 @@
-"""ServiceCIDRs and IPAddresses: what the server refuses and shows in tables."""
+"""ServiceCIDRs and IPAddresses: validation and table columns."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Errors, invalid, required

@@ -1,4 +1,4 @@
-"""Which addresses belong to a range for Services. The apiserver allocates by it, and a ServiceCIDR is kept by it."""
+"""Service CIDR membership tests, used to allocate cluster IPs and to protect ServiceCIDRs that are in use."""
 
 import ipaddress
 from collections.abc import Iterable, Iterator
@@ -8,7 +8,7 @@ Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 def networks(cidrs: Iterable[str]) -> Iterator[Network]:
-    """Leaves out what is no range, which only another program can have stored."""
+    """Parses CIDRs and skips invalid ones, which only another datastore client can have written."""
     for text in cidrs:
         try:
             yield ipaddress.ip_network(text, strict=False)

@@ -1,4 +1,4 @@
-"""RuntimeClasses: what the server refuses, warns of and shows in tables."""
+"""RuntimeClasses: validation, warnings and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, duplicate

@@ -1,1 +1,1 @@
-"""Rules that several kinds share: metadata, amounts, table cells, addresses."""
+"""Validation and formatting that several kinds share: metadata, resource quantities, table cells, IP addresses."""

@@ -1,4 +1,4 @@
-"""Addresses and networks: which ones get traffic, and warnings about notations that some programs misread."""
+"""Validation of endpoint and load balancer IPs, and warnings about ambiguous IP and CIDR notations."""
 
 import ipaddress
 
@@ -8,7 +8,7 @@ from component_base.short_texts import cached_if_short
 
 
 def address(text: str, path: Path) -> list[str]:
-    """`text` is a valid address, but may have leading zeros, be IPv4-mapped, or not be canonical."""
+    """Warns if a valid IP address has leading zeros, is IPv4-mapped or is not canonical."""
     parsed = _plain(text)
     if parsed is None:
         return []
@@ -32,7 +32,7 @@ def _plain(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 
 def network(text: str, path: Path) -> list[str]:
-    """Like `address`. Also, bits after the prefix make it unclear whether a network or a single address is meant."""
+    """Warns if a CIDR is not canonical, or is ambiguous because it has bits set beyond the prefix."""
     first, _, length = text.partition("/")
     start = _plain(first)
     if start is None or not length.isdecimal():
@@ -61,7 +61,7 @@ CONTROLLERS = frozenset(
 
 
 def endpoint_address(text: str, path: Path) -> Errors:
-    """An address for traffic: neither loopback nor link-local."""
+    """Validates that an endpoint IP is not unspecified, loopback or link-local."""
     return [invalid(path, text, wrong) for wrong in _unreachable(text)]
 
 
@@ -87,7 +87,7 @@ def _unreachable(text: str) -> tuple[str, ...]:
 
 
 def load_balancer_status(new: Obj, old: Obj, service: str | None = None) -> Errors:
-    """`service` is the type of a Service; the addresses of an Ingress have no `ipMode`."""
+    """Validates `status.loadBalancer`. `service` is the Service's type; None for an Ingress, which has no `ipMode`."""
     place = STATUS.child("loadBalancer", "ingress")
     entries, before = (((obj.get("status") or {}).get("loadBalancer") or {}).get("ingress") or () for obj in (new, old))
     known = {one.get("ip") for one in before}

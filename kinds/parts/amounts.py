@@ -31,7 +31,7 @@ def is_native(name: str) -> bool:
 
 
 def is_extended(name: str) -> bool:
-    """A countable resource with a domain of its own, such as a device."""
+    """Returns whether a name is an extended resource, such as `example.com/gpu`."""
     if is_native(name) or name.startswith("requests."):
         return False
     return not names.qualified_name(f"requests.{name}")
@@ -76,7 +76,7 @@ def quota_resource_name(name: str, path: Path) -> Errors:
 
 
 def amount(name: str, text: Any, path: Path) -> Errors:
-    """An amount must not be negative, and must be an integer if the resource is countable."""
+    """Validates a resource quantity: not negative, and an integer if the resource is countable."""
     yield from non_negative_amount(text, path)
     if (name in INTEGERS or is_extended(name)) and not Quantity.parse(text).looks_whole:
         yield invalid(path, text, "must be an integer")
@@ -93,7 +93,7 @@ def non_negative_amount(text: Any, path: Path) -> Errors:
 def requirements(
     wanted: Obj, claims: Collection[str], path: Path, name_rule: NameRule = container_resource_name
 ) -> Errors:
-    """Requests and limits of a container, or of a whole pod, which has another rule for names."""
+    """Validates the requests and limits of a container, or with another `name_rule` of a whole pod."""
     limits, requests = wanted.get("limits") or {}, wanted.get("requests") or {}
     for side, table in (("limits", limits), ("requests", requests)):
         for name, text in table.items():

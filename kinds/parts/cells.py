@@ -41,7 +41,7 @@ def name(obj: Obj) -> str:
 
 
 def labels(table: Mapping[str, str] | None) -> str:
-    """`a=1,b=2`, sorted by key."""
+    """Formats labels as `a=1,b=2`, sorted by key."""
     return ",".join(f"{key}={value}" for key, value in sorted((table or {}).items())) or NONE
 
 
@@ -56,13 +56,13 @@ def selector(wanted: Obj | None, *, empty: str = NONE) -> str:
 
 
 def ready(obj: Obj, now: float) -> Cells:
-    """How many replicas are ready, of how many."""
+    """Returns the READY cell of a workload: ready replicas / desired replicas."""
     spec, status = parts(obj)
     return [f"{status.get('readyReplicas') or 0}/{spec.get('replicas') or 0}"]
 
 
 def marked_name(obj: Obj, *annotations: str) -> str:
-    """A class' name, and whether one of the annotations makes it the default."""
+    """Returns an object's name, followed by " (default)" if one of the annotations is "true"."""
     table = (obj.get("metadata") or {}).get("annotations") or {}
     return name(obj) + " (default)" * any(table.get(annotation) == "true" for annotation in annotations)
 
@@ -74,7 +74,7 @@ def first_few(listed: Sequence[str], empty: str = UNSET) -> str:
 
 
 def quantity(value: Any) -> str:
-    """An amount in its canonical form; an absent one is `0`."""
+    """Formats a quantity in canonical form; an absent value is `0`."""
     return "0" if value is None else canonical(str(value))
 
 

@@ -1,4 +1,4 @@
-"""What lines of `field_rules.txt` and `field_defaults.txt` say of a struct's fields: `a&!b&c=x,y&d.e>1`."""
+"""Compiles the `if(...)` predicates of `field_rules.txt` and `field_defaults.txt`, such as `a&!b&c=x,y&d.e>1`."""
 
 import re
 from collections.abc import Callable
@@ -12,7 +12,7 @@ _TERM = re.compile(r"(!?)([\w.]+)(?:([=>])([\w,./*-]+))?")
 
 
 def reader(path: str) -> Callable[[Obj], Any]:
-    """Reads `a`, or `b.c`: a field in a struct that may be absent."""
+    """Returns a getter for a dotted field path; it gives None if a parent is absent."""
     first, _, rest = path.partition(".")
     if not rest:
         return lambda holder: holder.get(path)

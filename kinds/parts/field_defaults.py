@@ -1,8 +1,8 @@
-"""Values of fields that an object leaves out: `field_defaults.txt` has them, a line for each, some with a condition.
+"""Declarative defaulting: applies `field_defaults.txt`, which has one default per line, some conditional.
 
-A pointer lacks if it is null, any other field also if it is empty. Structs that are never null are made if something in
-them has a default. Amounts of resources are rounded, too. What a pod's spec gets is in `kinds/podspec/defaults.py`,
-since kubelets use it without schemas.
+A pointer field is unset if it is null, any other field also if it is empty. Non-pointer structs are created if they
+contain a default. Resource quantities are rounded, too. PodSpec defaults are in `kinds/podspec/defaults.py`, since
+kubelets use them without schemas.
 """
 
 import copy
@@ -44,7 +44,7 @@ def _lines() -> dict[str, list[tuple[str, str, Any]]]:
 
 
 def of_type(node: SchemaNode | None, around: tuple[SchemaNode, ...] = ()) -> Fill | None:
-    """Fills in a value of the type in place; None if it has no defaults."""
+    """Returns a function that defaults a value of the type in place; None if the type has no defaults."""
     if isinstance(node, MapNode) and isinstance(node.element, QuantityNode):
         return round_amounts
     if isinstance(node, ListNode | MapNode):

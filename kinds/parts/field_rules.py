@@ -68,7 +68,7 @@ from kinds.parts.metadata import IMMUTABLE
 
 #: (value, the stored one or NEW, path) -> errors.
 Check = Callable[[Any, Any, Path], list[FieldError]]
-#: Short names of types -> what no word says of them.
+#: Short type names -> handwritten validators.
 Parts = Mapping[str, Rule]
 #: What errors of lines with `if` may show instead of a field.
 _SHOWN: Mapping[str, Any] = {"null": None, "omitted": OMITTED, "empty": "", "[]": []}
@@ -101,9 +101,9 @@ NOWHERE = _Nowhere()
 
 
 class TypeRules:
-    """All rules of a type, and of the types within it.
+    """Validates a value by the declarative rules of its API type and of all nested types.
 
-    `parts` are functions for types by their short names, called after the rules that are data.
+    `parts` maps short type names to handwritten validators, which run after the declarative rules.
     """
 
     def __init__(self, node: SchemaNode | str | None, parts: Parts | None = None, *, repeats: bool = False) -> None:
@@ -115,7 +115,7 @@ class TypeRules:
         self._valid: Remembered[bool] | None = Remembered() if repeats else None
 
     def __call__(self, value: Any, path: Path, old: Any = NEW) -> list[FieldError]:
-        """`old` is the stored value: what has not changed is not judged again."""
+        """Returns the errors in a value. Fields that equal those of the stored value `old` are not revalidated."""
         valid = self._valid if old is NEW else None
         if self._check is None or (valid and valid.get(text := content(value))):
             return []
@@ -139,17 +139,17 @@ def _lines() -> tuple[dict[str, dict[str, str]], dict[str, list[tuple[str, str]]
     conditional: dict[str, list[tuple[str, str]]] = {}
     present: list[str] = []
     for line in File(__file__).with_suffix(".txt").read_text().splitlines():
-        names, _, said = line.strip().partition(" ")
+        names, _, tags = line.strip().partition(" ")
         if names == "#":
             continue
         if not line.startswith(" "):
             present = line.split()
             continue
         for owner, name in product(present, names.split(",")):
-            if said.startswith("if("):
-                conditional.setdefault(owner, []).append((name, said))
+            if tags.startswith("if("):
+                conditional.setdefault(owner, []).append((name, tags))
             else:
-                words.setdefault(owner, {})[name] = said
+                words.setdefault(owner, {})[name] = tags
     return words, conditional
 
 
@@ -204,13 +204,13 @@ def _conditional(node: ObjectNode, name: str, line: str) -> Rule:
         place = path if name == "." else path.child(name)
         if usual is not None:
             return usual(holder if name == "." else value_of(holder, name), place)
-        told = re.sub(r"\{(\w+)\}", lambda field: str(value_of(holder, field[1])), detail)
+        message = re.sub(r"\{(\w+)\}", lambda field: str(value_of(holder, field[1])), detail)
         if word != "invalid":
-            return [required(place, told) if word == "required" else forbidden(place, told)]
+            return [required(place, message) if word == "required" else forbidden(place, message)]
         if shown == ".":
-            return [invalid(place, holder, told)]
+            return [invalid(place, holder, message)]
         is_field = shown.partition(".")[0] in node.fields
-        return [invalid(place, value_of(holder, shown) if is_field else _SHOWN.get(shown, shown), told)]
+        return [invalid(place, value_of(holder, shown) if is_field else _SHOWN.get(shown, shown), message)]
 
     return rule
 
@@ -249,7 +249,7 @@ def _field(
     monotonic = words.pop("monotonic", None)
     may_lack, most, empty = words.pop("optional", None), words.pop("maxItems", None), words.pop("empty", None)
     below = None if words.pop("opaque", None) else _below(node, parts, around)
-    rules = [_rule(word, *said, f"{owner.name}.{name}") for word, said in words.items()]
+    rules = [_rule(word, *arguments, f"{owner.name}.{name}") for word, arguments in words.items()]
     if not (missing or fixed or modifies or monotonic or most or below or rules):
         return None
     pointer = (fact is not None and fact.pointer) or isinstance(node, AnyNode)  # `{}` is a value, too

@@ -22,6 +22,7 @@ def same(left: Any, right: Any) -> bool:
 
 
 def take(target: Obj, source: Obj, field: str) -> None:
+    """Copies a field from `source` to `target`, or removes it from `target` if `source` lacks it."""
     if source.get(field) is None:
         target.pop(field, None)
     else:
@@ -42,13 +43,13 @@ def mirror_first(holder: Obj, single: str, several: str, key: str = "") -> None:
 
 
 def repeats(items: Iterable[Hashable]) -> set[int]:
-    """The places of the items that are in the list before, too."""
+    """Returns the indexes of items that duplicate an earlier item."""
     first: dict[Hashable, int] = {}
     return {index for index, item in enumerate(items) if first.setdefault(item, index) != index}
 
 
 def differences(old: Any, new: Any) -> str:
-    """Lines of `-` and `+` with the path of each value that differs."""
+    """Returns a diff of two values: `-` and `+` lines with the path of each changed field."""
     before, after = (dict(_leaves("spec", one)) for one in (old, new))
     changed = [path for path in {**before, **after} if before.get(path) != after.get(path)]
     sides = (("-", before), ("+", after))

@@ -1,4 +1,4 @@
-"""The forms of texts, amounts and small structs that rules of fields name."""
+"""The validators that declarative field rules refer to with `format=NAME`."""
 
 import json
 import re
@@ -93,14 +93,14 @@ def no_backsteps(value: str, path: Path) -> Errors:
 
 
 def unreserved_path(value: str, path: Path) -> Errors:
-    """A relative path whose first part does not begin with `..`: the kubelet uses such names itself."""
+    """Validates a relative path that must not begin with `..`: the kubelet uses such names itself."""
     yield from relative_path(value, path)
     if value.startswith("..") and not value.startswith("../"):
         yield invalid(path, value, "must not start with '..'")
 
 
 def naming(*fields: str) -> Rule:
-    """A reference that must have these fields."""
+    """Returns a validator that requires the given fields to be set."""
     return lambda reference, path: [required(path.child(field)) for field in fields if not reference.get(field)]
 
 

@@ -29,7 +29,7 @@ def immutable(new: Any, old: Any, path: Path) -> Errors:
 
 
 def object_meta(meta: Obj, namespaced: bool, name_rule: NameRule, path: Path = METADATA) -> Errors:
-    """The metadata of a new object. generateName has been used already, but errors in it are still reported."""
+    """Validates the metadata of a new object. generateName has been applied already, but its errors are reported."""
     prefix, name, namespace = meta.get("generateName"), meta.get("name"), meta.get("namespace")
     if prefix:
         yield from [invalid(path.child("generateName"), prefix, text) for text in name_rule(names.masked(prefix))]
@@ -53,7 +53,7 @@ def object_meta(meta: Obj, namespaced: bool, name_rule: NameRule, path: Path = M
 
 
 def in_path(prefix: str) -> list[str]:
-    """Why no name with this prefix can be part of a URL's path. A name must not be only dots, but may begin so."""
+    """Validates a name prefix as the start of a URL path segment. Unlike a name, it may consist of dots."""
     return names.path_segment(f"{prefix}a")
 
 
@@ -78,7 +78,7 @@ def _tables(meta: Obj, path: Path) -> Errors:
 
 
 def object_meta_update(new: Obj, old: Obj) -> Errors:
-    """The metadata of an updated object; `old` is the stored one."""
+    """Validates the metadata of an updated object against the stored metadata `old`."""
     if prefix := new.get("generateName"):
         yield from [invalid(METADATA.child("generateName"), prefix, text) for text in in_path(prefix)]
     if old.get("deletionTimestamp") and (added := {*(new.get("finalizers") or ())} - {*(old.get("finalizers") or ())}):
@@ -118,7 +118,7 @@ def _is_namespace(name: str) -> bool:
 
 
 def domain_path(text: str, path: Path) -> Errors:
-    """`domain.example/anything`."""
+    """Validates a domain-prefixed path such as `acme.io/foo`."""
     if not text:
         return [required(path)]
     host, slash, rest = text.partition("/")
@@ -151,7 +151,7 @@ def valid_annotations(table: Mapping[str, str] | None, path: Path) -> Errors:
 
 
 def template_meta(meta: Obj, path: Path) -> Errors:
-    """The metadata in a template: users may only set labels and annotations."""
+    """Validates the metadata of a template, where only labels and annotations may be set."""
     yield from valid_annotations(meta.get("annotations"), path.child("annotations"))
     yield from labels(meta.get("labels"), path.child("labels"))
     for field, value in meta.items():
@@ -209,7 +209,7 @@ def _is_plain(entry: Obj) -> bool:
 
 
 def field_manager(manager: str, path: Path) -> Errors:
-    """The name under which a writer's fields are recorded; also used for the `fieldManager` parameter."""
+    """Validates a field manager name, in managedFields or the `fieldManager` parameter."""
     if len(manager.encode()) > 128:
         yield too_long(path, "", 128)
     for place, character in enumerate(manager):
@@ -229,7 +229,10 @@ def label_selector(selector: Obj | None, path: Path) -> Errors:
 def selector_requirement(
     requirement: Obj, path: Path, any_value: bool = False, *, any_operator: bool = False
 ) -> Errors:
-    """`any_value` accepts label values that can never match, `any_operator` operators that the caller checks."""
+    """Validates one `matchExpressions` entry of a selector.
+
+    `any_value` accepts label values that can never match, `any_operator` operators that the caller checks.
+    """
     operator, values = requirement.get("operator") or "", requirement.get("values") or []
     if operator in {"In", "NotIn"}:
         if not values:
@@ -246,7 +249,7 @@ def selector_requirement(
 
 
 def conditions(listed: Sequence[Obj], path: Path) -> Errors:
-    """Conditions of the common type (`metav1.Condition`)."""
+    """Validates a list of `metav1.Condition`."""
     seen: set[str] = set()
     for place, one in path.items(listed):
         kind = one.get("type") or ""

@@ -36,7 +36,7 @@ def renamed(old: Any, new: Any) -> Any:
 
 
 def expressions(holder: Obj, path: Path, *, values: bool = False) -> Warnings:
-    """Checks a selector or one of its terms; `values` also reports label values that can never match."""
+    """Warns about deprecated node labels in `matchExpressions`; with `values`, also about invalid label values."""
     for place, one in path.each(holder, "matchExpressions"):
         key = one.get("key") or ""
         if key in OLD_LABELS:

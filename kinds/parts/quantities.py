@@ -26,7 +26,7 @@ def round_amounts(amounts: dict[str, Any]) -> None:
 
 
 def round_lists(holder: dict[str, Any], *fields: str) -> None:
-    """Rounds every amount in these resource lists, as far as they are there."""
+    """Rounds the quantities in the named resource lists up to milli-units, in place; skips absent lists."""
     for field in fields:
         if isinstance(holder.get(field), dict):
             round_amounts(holder[field])

@@ -8,14 +8,14 @@ from kinds.parts.metadata import valid_annotations
 
 
 def longest(name: str) -> int:
-    """The most seconds for which this signer may certify a pod."""
+    """Returns the maximum lifetime, in seconds, of a pod certificate from this signer."""
     host = name.partition("/")[0]
     return (1 if host == "kubernetes.io" or host.endswith(".kubernetes.io") else 91) * 24 * 3600
 
 
 def signer_name(name: str, path: Path) -> Errors:
-    """`domain.example/name`, whose name consists of parts separated by dots, so that it can contain a namespace and a
-    name.
+    """Validates a signer name, `domain.example/name`. The name may have dots, to hold a namespace and an
+    object name.
     """
     if not name:
         yield required(path)

@@ -1,4 +1,4 @@
-"""The address of a webhook, a URL or a Service, and the versions of its reviews."""
+"""Validates a webhook's clientConfig (URL or Service) and review versions."""
 
 from apimachinery import Obj, names, urls
 from apimachinery.fields import Errors, Path, invalid, required

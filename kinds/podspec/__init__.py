@@ -1,3 +1,1 @@
-"""What pods and the templates of workloads share: their rules, and the arithmetic of their resources that several
-services need.
-"""
+"""PodSpec logic shared by pods and workload templates: defaulting, validation, warnings and resource totals."""

@@ -1,4 +1,4 @@
-"""Warnings about pods, templates, volumes and claims."""
+"""API warnings for pods, pod templates, volumes and PVCs."""
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
@@ -40,7 +40,7 @@ _PATHS = {"path": "", "certificateChainPath": " chain", "keyPath": " key", "cred
 
 
 def fractions(holder: Obj, path: Path, *resources: str) -> Warnings:
-    """Amounts of bytes that are not integers."""
+    """Warns about fractional byte values in requests and limits."""
     for field in ("limits", "requests"):
         table = holder.get(field)
         for name in resources if table else ():
@@ -73,7 +73,7 @@ _REMARKABLE = frozenset(
 _COMPARED = 20
 #: Only the first files of a volume are compared, each with all before it.
 _COMPARED_FILES = 200
-#: More warnings than an answer has room for are not made.
+#: A response has no room for more warnings.
 MOST_WARNINGS = 80
 #: Whole numbers whose thousandths surely fit into 64 bits. Larger ones may count as fractions.
 _SURELY_WHOLE = re.compile(r"\d{1,15}|\d{1,6}[kKMG]i?|\d{1,3}Ti?", re.ASCII)
@@ -104,7 +104,7 @@ def _whole(resources: Obj | None) -> bool:
 
 
 def pod_spec(spec: Obj, annotations: Obj, path: Path | None) -> Warnings:
-    """`path` is the template's place, None for a pod itself."""
+    """Yields the API warnings for a PodSpec. `path` is the template's field path, or None for a pod."""
     if _plain(spec, annotations):
         yield from [text for volume in spec.get("volumes") or () for text in overlapping_paths(volume)]
         return
@@ -162,7 +162,7 @@ def _volumes(volumes: Iterable[Obj], path: Path) -> Warnings:
 
 
 def overlapping_paths(volume: Obj) -> list[str]:
-    """Warnings about files of a volume that is made from keys whose paths are equal or contain each other."""
+    """Warns about equal or nested file paths in a ConfigMap, Secret, downward API or projected volume."""
     start, files = f"volume {quote(volume['name'])}", list[tuple[str, str]]()
     sources = (volume.get("projected") or {}).get("sources") or ()
     for source in sources or [volume]:

@@ -58,7 +58,7 @@ def init(listed: Sequence[Obj], others: Sequence[Obj], around: Surroundings, pat
         name = container.get("name") or ""
         rules = container.get("restartPolicyRules") if container.get("restartPolicy") is None else None
         yield from _every({**container, "restartPolicyRules": None} if rules else container, around, place)
-        if rules:  # they are only judged beside a policy
+        if rules:  # they are only validated together with a policy
             yield required(place.child("restartPolicy"), "must specify restartPolicy when restart rules are used")
         if name in seen:
             yield duplicate(place.child("name"), name)
@@ -90,8 +90,8 @@ def ephemeral(listed: Sequence[Obj], spec: Obj, around: Surroundings, path: Path
         if target and target not in others:
             yield not_found(place.child("targetContainerName"), target)
         for field, value in container.items():
-            is_said = value is not None and (value or field != "resources")
-            if is_said and field not in EPHEMERAL_FIELDS:
+            is_set = value is not None and (value or field != "resources")
+            if is_set and field not in EPHEMERAL_FIELDS:
                 yield forbidden(place.child(field), "cannot be set for an Ephemeral Container")
         for spot, mount in place.each(container, "volumeMounts"):
             for field in ("subPath", "subPathExpr"):
@@ -100,7 +100,7 @@ def ephemeral(listed: Sequence[Obj], spec: Obj, around: Surroundings, path: Path
 
 
 def trimmed_image(container: Obj, path: Path) -> Errors:
-    """Refuses blanks around the image's name; applies only to pods, not to templates."""
+    """Rejects whitespace around an image name; applies only to pods, not to templates."""
     image = container.get("image") or ""
     if image.strip() == image:
         return []

@@ -21,7 +21,7 @@ _SIZES = ("1", "1k", "1M", "1G", "1T", "1P", "1E", "1Ki", "1Mi", "1Gi", "1Ti", "
 
 
 def object_field(reference: Obj, allowed: Collection[str], path: Path) -> Errors:
-    """A `fieldRef`; `allowed` are the fields that can be used here, besides single labels and annotations."""
+    """Validates a `fieldRef`. `allowed` lists the usable fields, besides single labels and annotations."""
     version, field = reference.get("apiVersion") or "", reference.get("fieldPath") or ""
     place = path.child("fieldPath" if version else "apiVersion")
     if not version or not field:
@@ -35,7 +35,7 @@ def object_field(reference: Obj, allowed: Collection[str], path: Path) -> Errors
 
 
 def container_resource(reference: Obj, path: Path, *, in_volume: bool) -> Errors:
-    """A `resourceFieldRef`; in a volume it must name the container."""
+    """Validates a `resourceFieldRef`; in a volume it must name the container."""
     resource = reference.get("resource") or ""
     if in_volume and not reference.get("containerName"):
         yield required(path.child("containerName"))
@@ -71,7 +71,7 @@ PARTS: Mapping[str, Rule] = {
 
 
 def sources(listed: Sequence[Obj], path: Path) -> Errors:
-    """`envFrom`; upstream's errors name the whole list."""
+    """Validates `envFrom`. As in upstream, errors refer to the whole list."""
     for source in listed:
         count = sum(source.get(field) is not None for field in ("configMapRef", "secretRef"))
         if not count:

@@ -26,7 +26,7 @@ class NodeSelectorTerm(Struct, frozen=True):
 
 
 class NodeSelector(Struct, frozen=True):
-    """One of the terms must match; without any term, nothing matches."""
+    """A node selector: at least one term must match, so an empty selector matches nothing."""
 
     nodeSelectorTerms: list[NodeSelectorTerm] = field(default_factory=list)
 
@@ -49,7 +49,7 @@ class Toleration(Struct, frozen=True, omit_defaults=True, gc=False):
 
 
 def pod_terms(affinity: Obj) -> Iterator[Obj]:
-    """What a pod's affinity says of other pods, preferences first."""
+    """Yields all pod affinity terms, then all anti-affinity terms; preferred before required within each."""
     for part in (affinity.get("podAffinity") or {}, affinity.get("podAntiAffinity") or {}):
         for weighted in part.get("preferredDuringSchedulingIgnoredDuringExecution") or ():
             yield weighted.get("podAffinityTerm") or {}
@@ -57,7 +57,10 @@ def pod_terms(affinity: Obj) -> Iterator[Obj]:
 
 
 def holds(requirement: Requirement, values: Mapping[str, str]) -> bool:
-    """NotIn also holds for an absent label. Gt and Lt compare integers and are false for other values."""
+    """Returns whether labels satisfy a node selector requirement.
+
+    NotIn also matches an absent label. Gt and Lt compare integers and are false for other values.
+    """
     value = values.get(requirement.key)
     match requirement.operator:
         case "In":
@@ -77,7 +80,7 @@ def holds(requirement: Requirement, values: Mapping[str, str]) -> bool:
 
 
 def term_matches(term: NodeSelectorTerm, node_name: str, labels: Mapping[str, str]) -> bool:
-    """All requirements of the term must hold; a term without any matches no node."""
+    """Returns whether a node satisfies all requirements of a term; an empty term matches no node."""
     if not term.matchExpressions and not term.matchFields:
         return False
     fields = {NAME_FIELD: node_name}
@@ -97,7 +100,7 @@ def node_matches(
 
 
 def tolerates(toleration: Toleration, taint: Taint) -> bool:
-    """An empty key with Exists tolerates every taint; an empty effect matches every effect."""
+    """Returns whether a toleration matches a taint. An empty key with Exists, or an empty effect, matches any."""
     if toleration.effect and toleration.effect != taint.effect:
         return False
     if toleration.key and toleration.key != taint.key:

@@ -42,8 +42,9 @@ def larger(total: dict[str, Number], part: Mapping[str, Number]) -> None:
 def together(
     running: Iterable[Mapping[str, Number]], steps: Iterable[tuple[Mapping[str, Number], bool]]
 ) -> dict[str, Number]:
-    """The highest need of the containers at any time. `steps`: the init containers in order, and whether each is a
-    sidecar.
+    """Returns the peak resource needs of a pod's containers.
+
+    `running` has the regular containers; `steps` the init containers in order, and whether each is a sidecar.
     """
     total: dict[str, Number] = {}
     for part in running:
@@ -171,12 +172,12 @@ BEST_EFFORT = "BestEffort"
 
 
 def qos_class(pod: Mapping[str, Any]) -> str:
-    """The class that the server recorded at creation, or a computed one if there is none."""
+    """Returns a pod's QoS class from its status, or computes it if the status has none."""
     return str((pod.get("status") or {}).get("qosClass") or compute_qos(pod.get("spec") or {}))
 
 
 def compute_qos(spec: Mapping[str, Any]) -> str:
-    """Computes the class from requests and limits; ephemeral containers have none and do not count."""
+    """Computes the QoS class from requests and limits; ephemeral containers have none and do not count."""
     whole = spec.get("resources") or {}
     if any(is_pod_level(name) for field in ("requests", "limits") for name in whole.get(field) or ()):
         return _class(whole)

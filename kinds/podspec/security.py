@@ -39,7 +39,7 @@ def sysctls(spec: Obj, path: Path) -> Errors:
 
 
 def interpreted(annotations: Obj) -> Obj:
-    """Those that can mean something to the server."""
+    """Returns the annotations that the apiserver may interpret: keys that contain `kubernetes.io/`."""
     return {key: value for key, value in annotations.items() if "kubernetes.io/" in key}
 
 
@@ -65,7 +65,7 @@ def app_armor_annotations(annotations: Obj, containers: set[str], path: Path) ->
 
 
 def matching_annotation(annotation: str, profile: Obj, path: Path, subject: str) -> Errors:
-    """If an annotation and a field set the same profile, they must agree; `subject` is `seccomp` or `apparmor`."""
+    """Validates that a profile's annotation and field agree; `subject` is `seccomp` or `apparmor`."""
     kind, local = profile.get("type"), annotation.startswith("localhost/")
     default = ("runtime/default", "docker/default") if subject == "seccomp" else ("runtime/default",)
     known = {"Unconfined": ("unconfined",), "RuntimeDefault": default}.get(kind or "")

@@ -1,4 +1,4 @@
-"""What no word says of volumes for old storage systems: Kubernetes no longer supports them, but their fields exist."""
+"""Handwritten validation of legacy in-tree volume sources, whose API fields still exist."""
 
 import re
 from collections.abc import Mapping

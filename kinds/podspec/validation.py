@@ -56,47 +56,46 @@ _TOKEN_VOLUME, _ANY_TOKEN_VOLUME = re.compile("kube-api-access-[a-z0-9]{5}"), b'
 
 
 def bearer_of(spec: Obj, meta: Obj) -> Bearer:
-    """The bearer for a pod with this spec and this metadata."""
+    """Returns the validation options for a pod with this spec and metadata."""
     named = any(volume.get("ephemeral") for volume in spec.get("volumes") or ())
     return Bearer(True, MIRROR in (meta.get("annotations") or {}), (meta.get("name") or "") if named else "")
 
 
-def series(spec: Obj, bearer: Bearer) -> bytes:
-    """Equal for pods of the same template: the JSON of their spec, with a fixed name for the volume that admission
-    adds.
+def series(spec: Obj, options: Bearer) -> bytes:
+    """Returns a cache key that is equal for pods of one template, or b"" if the spec cannot be cached.
 
-    b"" for specs that cannot be cached.
+    The key is the spec's JSON, with a fixed name for the service account token volume that admission adds.
     """
     text = content(spec)
-    if bearer.pod_name or _ANY_TOKEN_VOLUME in text:  # the fixed name must not make two names one
+    if options.pod_name or _ANY_TOKEN_VOLUME in text:  # the fixed name must not make two names one
         return b""
     added = [name for one in spec.get("volumes") or () if _TOKEN_VOLUME.fullmatch(name := one.get("name") or "")]
     return text.replace(content(added[0]), _ANY_TOKEN_VOLUME) if added else text
 
 
-def pod_spec(spec: Obj, path: Path, bearer: Bearer = TEMPLATE) -> Errors:
-    """Some rules only apply to pods, not to templates."""
-    text = series(spec, bearer)
+def pod_spec(spec: Obj, path: Path, options: Bearer = TEMPLATE) -> Errors:
+    """Validates a PodSpec, caching valid specs. Some rules apply only to pods, not to templates."""
+    text = series(spec, options)
     if not text:
-        return _pod_spec(spec, path, bearer)
-    key = b"%d%d" % (bearer.is_pod, bearer.is_mirror) + text
+        return _pod_spec(spec, path, options)
+    key = b"%d%d" % (options.is_pod, options.is_mirror) + text
     if _valid.get(key):
         return []
-    if any(_pod_spec(orjson.loads(text), NOWHERE, bearer)):
-        return _pod_spec(spec, path, bearer)  # errors must have their places, and quote the original names
+    if any(_pod_spec(orjson.loads(text), NOWHERE, options)):
+        return _pod_spec(spec, path, options)  # errors must have their places, and quote the original names
     _valid.keep(key, True)
     return []
 
 
-def _pod_spec(spec: Obj, path: Path, bearer: Bearer) -> Errors:
+def _pod_spec(spec: Obj, path: Path, options: Bearer) -> Errors:
     yield from _fields(spec, path)
     listed = spec.get("volumes") or ()
-    known, wrong = volumes(listed, bearer.pod_name, path.child("volumes"))
+    known, wrong = volumes(listed, options.pod_name, path.child("volumes"))
     yield from wrong
-    if bearer.is_mirror:
+    if options.is_mirror:
         detail = "static pods do not support resource claims"
         yield from [forbidden(Path("[]"), detail) for _ in spec.get("resourceClaims") or ()]
-    around = containers.Surroundings(
+    context = containers.Surroundings(
         volumes=known,
         claims={claim["name"] for claim in spec.get("resourceClaims") or () if claim.get("name")},
         grace=spec.get("terminationGracePeriodSeconds"),
@@ -105,12 +104,12 @@ def _pod_spec(spec: Obj, path: Path, bearer: Bearer) -> Errors:
         host_users=spec.get("hostUsers") is not False,
     )
     regular, first = spec.get("containers") or (), spec.get("initContainers") or ()
-    yield from containers.regular(regular, around, path.child("containers"))
-    yield from containers.init(first, regular, around, path.child("initContainers"))
+    yield from containers.regular(regular, context, path.child("containers"))
+    yield from containers.init(first, regular, context, path.child("initContainers"))
     late = spec.get("ephemeralContainers") or ()
-    yield from containers.ephemeral(late, spec, around, path.child("ephemeralContainers"))
-    yield from _pod_level_resources(spec, around, path)
-    yield from _host_network_ports(spec, path, is_pod=bearer.is_pod)
+    yield from containers.ephemeral(late, spec, context, path.child("ephemeralContainers"))
+    yield from _pod_level_resources(spec, context, path)
+    yield from _host_network_ports(spec, path, is_pod=options.is_pod)
     yield from security.sysctls(spec, path.child("securityContext", "sysctls"))
     yield from _dns_config(spec.get("dnsConfig") or {}, path.child("dnsConfig"))
     for place, gate in path.each(spec, "schedulingGates"):
@@ -122,7 +121,7 @@ def _pod_spec(spec: Obj, path: Path, bearer: Bearer) -> Errors:
     if spec.get("overhead") is not None:
         yield from amounts.requirements({"limits": spec["overhead"]}, (), path.child("overhead"))
     yield from _file_key_volumes(spec, path)
-    if bearer.is_pod:
+    if options.is_pod:
         yield from _of_pods(spec, path)
 
 
@@ -228,7 +227,7 @@ def _file_key_volumes(spec: Obj, path: Path) -> Errors:
 
 
 def pod_annotations(table: Obj, spec: Obj, path: Path) -> Errors:
-    """Annotations of pods and templates that the server interprets."""
+    """Validates the annotations of pods and templates that the apiserver interprets."""
     if not (table := security.interpreted(table)):
         return
     if MIRROR in table and not spec.get("nodeName"):
@@ -242,7 +241,7 @@ def pod_annotations(table: Obj, spec: Obj, path: Path) -> Errors:
 
 
 def matching_profiles(table: Obj, spec: Obj, path: Path) -> Errors:
-    """Fields and older annotations for the same security profile must agree."""
+    """Validates that seccomp and AppArmor fields agree with their legacy annotations."""
     if not (table := security.interpreted(table)):
         return
     whole = spec.get("securityContext") or {}
@@ -260,7 +259,7 @@ def matching_profiles(table: Obj, spec: Obj, path: Path) -> Errors:
 
 
 def pod_template(template: Obj, path: Path) -> Errors:
-    """A PodTemplateSpec; note that upstream reports errors in its labels at `template.labels`."""
+    """Validates a PodTemplateSpec. As in upstream, label errors are reported at `template.labels`."""
     meta, spec = template.get("metadata") or {}, template.get("spec") or {}
     table = meta.get("annotations") or {}
     yield from labels(meta.get("labels"), path.child("labels"))

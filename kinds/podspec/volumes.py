@@ -23,7 +23,7 @@ _CERTIFICATE_FILES = ("credentialBundlePath", "keyPath", "certificateChainPath")
 
 
 def volumes(listed: Sequence[Obj], pod_name: str, path: Path) -> tuple[dict[str, Obj], Errors]:
-    """The valid volumes by name, and the errors of the others."""
+    """Validates a pod's volumes; returns the valid volumes by name, and the errors of the others."""
     found: list[FieldError] = []
     valid: dict[str, Obj] = {}
     created = {f"{pod_name}-{one.get('name', '')}" for one in listed if one.get("ephemeral") and pod_name}
@@ -44,7 +44,7 @@ def volumes(listed: Sequence[Obj], pod_name: str, path: Path) -> tuple[dict[str,
 
 
 def volume_source(volume: Obj, path: Path, pod_name: str) -> Errors:
-    """A volume must have exactly one valid source."""
+    """Validates that a volume has exactly one valid source."""
     kinds = [kind for kind in filter(volume.__contains__, SOURCES) if volume[kind] is not None]
     yield from _volume({field: value for field, value in volume.items() if field not in kinds[1:]}, path)
     for kind in kinds[1:]:
@@ -96,7 +96,7 @@ def _csi(source: Obj, path: Path) -> Errors:
 
 
 def _projected(source: Obj, path: Path) -> Errors:
-    """The sources of a projected volume share one folder, so no path may occur twice."""
+    """Validates a projected volume. Its sources share one directory, so paths must be unique."""
     taken: set[str] = set()
 
     def take(target: str, shown: str) -> Errors:

@@ -45,7 +45,7 @@ def _is_user(text: str) -> bool:
 
 
 def host_processes(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:
-    """Either all containers of a pod are host processes, or none."""
+    """Validates that either all containers of a pod are HostProcess containers, with hostNetwork, or none."""
     of_pod = _host_process(spec)
     count = on_host = 0
     for container, place in containers:
@@ -66,7 +66,7 @@ def host_processes(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path
 
 
 def forbidden_fields(spec: Obj, containers: Iterable[tuple[Obj, Path]], path: Path) -> Errors:
-    """Refuses fields that only work on Linux."""
+    """Rejects Linux-only fields in a Windows pod."""
     context = spec.get("securityContext") or {}
     for field in _LINUX_PODS:
         holder, place = (spec, path) if field in _BESIDE_CONTEXT else (context, path.child("securityContext"))

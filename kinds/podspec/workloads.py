@@ -10,8 +10,10 @@ TEMPLATE = SPEC.child("template")
 
 
 def template(spec: Obj, kind: str, broken: str | None = "invalid label selector") -> Errors:
-    """The template, whose labels must match the selector. `kind` is upstream's word in the message about an empty one,
-    and `broken` its message about an invalid one; None: there is no message, and the template is judged all the same.
+    """Validates a workload's pod template, whose labels must match the selector.
+
+    `kind` appears in upstream's message about an empty selector. `broken` is the message for an invalid selector; with
+    None, there is no such error and the template is validated anyway.
     """
     wanted, pod = spec.get("selector"), spec.get("template") or {}
     table = (pod.get("metadata") or {}).get("labels") or {}
@@ -31,6 +33,7 @@ def template(spec: Obj, kind: str, broken: str | None = "invalid label selector"
 
 
 def runs_for_ever(spec: Obj, kind: str) -> Errors:
+    """Validates that a pod template has restartPolicy Always and no activeDeadlineSeconds."""
     pod = (spec.get("template") or {}).get("spec") or {}
     yield from one_of(TEMPLATE.child("spec", "restartPolicy"), pod.get("restartPolicy") or "", ("Always",))
     if pod.get("activeDeadlineSeconds") is not None:

@@ -1,4 +1,4 @@
-"""PodDisruptionBudgets: what the server refuses and shows in tables."""
+"""PodDisruptionBudgets: the `Kind` declaration with its table columns."""
 
 from apimachinery.kind import Kind, Rules
 from kinds.parts.cells import AGE, NAME

@@ -1,4 +1,4 @@
-"""Brings stored roles and bindings to what somebody wants, without taking away what others have added."""
+"""Reconciles stored roles and bindings with their desired state, keeping what others have added."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -11,9 +11,9 @@ AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
 
 
 def merged(present: Obj, wanted: Obj, is_exact: bool = False) -> Obj | None:
-    """The stored object with the missing parts; None if nothing is missing or it must not be changed.
+    """Returns the stored role or binding with missing parts added; None if nothing changes or autoupdate is off.
 
-    With `is_exact` it loses the rights or subjects that `wanted` has not.
+    With `is_exact`, permissions or subjects that `wanted` lacks are removed.
     """
     metadata = present["metadata"]
     notes = {key: metadata.get(key) or {} for key in ("labels", "annotations")}

@@ -1,4 +1,4 @@
-"""Roles and their bindings, in a namespace or in the cluster: what the server fills in, refuses and shows."""
+"""Roles, ClusterRoles and their bindings: validation and table columns."""
 
 from functools import partial
 

@@ -17,7 +17,7 @@ _FIELDS |= {"resourceNames": "names", "nonResourceURLs": "paths"}
 
 
 class AccessRule(Struct, frozen=True):
-    """Allows verbs on resources of API groups, possibly only for some names; or verbs on URL paths."""
+    """A compiled RBAC PolicyRule: verbs on resources, optionally limited by name, or on non-resource URLs."""
 
     verbs: tuple[str, ...]
     groups: tuple[str, ...] = ()
@@ -31,7 +31,7 @@ class AccessRule(Struct, frozen=True):
         return cls(**{own: tuple(stored.get(key) or ()) for key, own in _FIELDS.items()})
 
     def allows(self, question: Any) -> bool:
-        """`question` are the Attributes of a request, as the apiserver's ports define them."""
+        """Returns whether the rule allows a request, given its authorization attributes."""
         return (not self.names or question.is_path or question.name in self.names) and self.allows_some(question)
 
     def allows_some(self, question: Any) -> bool:
@@ -82,7 +82,7 @@ class AccessRule(Struct, frozen=True):
         return {key: value for key, value in fields.items() if value or key == "verbs"}
 
     def __str__(self) -> str:
-        """The format that refusals print."""
+        """Formats the rule for Forbidden messages."""
         fields = {
             "APIGroups": self.groups,
             "Resources": self.resources,
@@ -104,7 +104,9 @@ def path_covers(pattern: str, path: str) -> bool:
 
 
 def missing(held: Sequence[AccessRule], wanted: Iterable[AccessRule]) -> list[AccessRule]:
-    """The rights in `wanted` that `held` does not include; verbs on the same resource are merged into one rule."""
+    """Returns the permissions in `wanted` that `held` does not cover; verbs on one resource are merged
+    into one rule.
+    """
     atoms = [atom for rule in wanted for atom in rule.atoms()]
     uncovered = [atom for atom in atoms if not any(rule.covers(atom) for rule in held)]
     gathered: dict[AccessRule, list[str]] = {}

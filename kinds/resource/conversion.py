@@ -1,4 +1,7 @@
-"""`resource.k8s.io/v1beta1` has the fields of `exactly` in the request itself, and those of a device in `basic`."""
+"""Converts DRA objects between `resource.k8s.io/v1` and v1beta1.
+
+v1beta1 has the fields of `exactly` in the request itself, and the fields of a device under `basic`.
+"""
 
 import copy
 from collections.abc import Iterator
@@ -16,7 +19,7 @@ def _parts(obj: Obj) -> Iterator[Obj]:
 
 
 def to_v1(obj: Obj) -> Obj:
-    """From any version; the given object is not changed."""
+    """Returns a v1 copy of a ResourceClaim, its template or a ResourceSlice in any version."""
     obj = copy.deepcopy(obj)
     for part in _parts(obj):
         part |= part.pop("basic", None) or {}
@@ -27,7 +30,7 @@ def to_v1(obj: Obj) -> Obj:
 
 
 def to_v1beta1(obj: Obj) -> Obj:
-    """From any later version; the given object is not changed."""
+    """Returns a v1beta1 copy of a ResourceClaim, its template or a ResourceSlice in any later version."""
     obj = copy.deepcopy(obj)
     for part in _parts(obj):
         if "driver" in obj["spec"]:

@@ -1,4 +1,4 @@
-"""ResourceClaims, their templates, DeviceClasses and DeviceTaintRules: what the server fills in, refuses and shows."""
+"""ResourceClaims, their templates, DeviceClasses and DeviceTaintRules: defaulting, validation and table columns."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -21,7 +21,7 @@ def _expression(cel: Obj, path: Path) -> Errors:
 
 
 def binding_conditions(holder: Obj, path: Path) -> Errors:
-    """Conditions for which a device waits before its pod is bound, and those that cancel the waiting."""
+    """Validates that a device's bindingConditions and bindingFailureConditions do not overlap."""
     wanted = set(holder.get("bindingConditions") or ())
     return [
         invalid(place, one, "bindingFailureConditions must not overlap with bindingConditions")
@@ -149,7 +149,7 @@ RESOURCE_CLAIM_TEMPLATE = Kind(
 
 
 def parameters(obj: Obj) -> list[Any]:
-    """Those of the drivers. They have any form, so that even a null in them is a change."""
+    """Returns the opaque driver parameters of a DeviceClass. They are free-form, so even a null is a change."""
     return [(one.get("opaque") or {}).get("parameters") for one in (obj.get("spec") or {}).get("config") or ()]
 
 
@@ -174,7 +174,7 @@ def create(rule: Obj, now: str) -> None:
 
 
 def update(rule: Obj, old: Obj, now: str) -> None:
-    """Pods tolerate a taint from the time when it got its present effect."""
+    """Resets a DeviceTaintRule's `timeAdded` when its effect changes: toleration periods count from then."""
     new, before = _taint(rule), old["spec"]["taint"]
     if new.get("effect") != before.get("effect") and new.get("timeAdded") == before.get("timeAdded"):
         new["timeAdded"] = now

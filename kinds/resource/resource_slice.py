@@ -1,4 +1,4 @@
-"""ResourceSlices: what the server resets, refuses, warns of and shows in tables."""
+"""ResourceSlices: write strategy, validation, warnings and table columns."""
 
 import re
 from collections.abc import Sequence
@@ -110,8 +110,8 @@ def _capacity(shared: bool, one: Obj, path: Path) -> Errors:
         return []
     if default is None:
         return [required(place.child("default"), f"required when {field} is defined")]
-    judge: Any = _values if values else _range
-    return list(judge(default, one.get("value") or "0", values or span, place.child(field)))
+    validate: Any = _values if values else _range
+    return list(validate(default, one.get("value") or "0", values or span, place.child(field)))
 
 
 def _values(default: str, most: str, values: Sequence[str], path: Path) -> Errors:

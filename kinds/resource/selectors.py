@@ -1,4 +1,4 @@
-"""The expressions with which claims and classes select devices."""
+"""The CEL device selectors of ResourceClaims and DeviceClasses (DRA)."""
 
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
@@ -21,7 +21,7 @@ KEPT_CHARACTERS = 512 * 1024
 
 @lru_cache(maxsize=1024)
 def complaint(text: str) -> str:
-    """Why an expression cannot select devices, "" if it is valid."""
+    """Returns the compile error of a CEL device selector, or "" if it is valid."""
     try:
         result = _environment().compile(text).type
     except CelCompileError as error:
@@ -58,9 +58,9 @@ def selects(
     allows_several: bool,
     budget: Budget | None = None,
 ) -> bool:
-    """Whether an expression chooses a device, which `allows_several` allocations or only one.
+    """Returns whether a CEL selector matches a device; `allows_several` is its allowMultipleAllocations.
 
-    Raises CelError, also for an attribute that the device lacks, and OutOfBudget.
+    Raises CelError, also for an attribute that the device lacks, and `OutOfBudget`.
     """
     device = {
         "driver": driver,
@@ -72,7 +72,7 @@ def selects(
 
 
 class Programs:
-    """The compiled expressions that were used last."""
+    """An LRU cache of compiled device selectors, bounded by their total length."""
 
     def __init__(self) -> None:
         self._kept: OrderedDict[str, Program] = OrderedDict()
@@ -84,11 +84,11 @@ class Programs:
             return known
         if budget is not None:
             budget.charge(len(text) * COMPILING_COST)
-        made = self._kept[text] = _environment().compile(text)
+        program = self._kept[text] = _environment().compile(text)
         self._characters += len(text)
         while self._characters > KEPT_CHARACTERS:
             self._characters -= len(self._kept.popitem(last=False)[0])
-        return made
+        return program
 
 
 _programs = Programs()

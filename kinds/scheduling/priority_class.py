@@ -1,4 +1,4 @@
-"""PriorityClasses: what the server fills in, refuses and shows in tables."""
+"""PriorityClasses: validation and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import Errors, Path, forbidden

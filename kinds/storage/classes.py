@@ -1,4 +1,4 @@
-"""StorageClasses, VolumeAttributesClasses and CSIStorageCapacities: what the server refuses, warns of and shows."""
+"""StorageClasses, VolumeAttributesClasses and CSIStorageCapacities: validation, warnings and table columns."""
 
 from collections.abc import Iterable, Sequence
 
@@ -44,7 +44,7 @@ def newest_default(classes: Iterable[Obj], *annotations: str) -> str:
 
 
 def mark_one(rows: Sequence[tuple[Obj, Cells]]) -> None:
-    """Only the newest default has an effect."""
+    """Removes "(default)" from all table rows except the newest default StorageClass, which alone takes effect."""
     chosen = newest_default((obj for obj, _ in rows), *DEFAULT_MARKS)
     for obj, cells in rows:
         if (name := obj["metadata"].get("name", "")) != chosen:  # a bookmark has none

@@ -1,4 +1,4 @@
-"""CSIDrivers, CSINodes and VolumeAttachments: what the server refuses, warns of and shows in tables."""
+"""CSIDrivers, CSINodes and VolumeAttachments: validation, warnings and table columns."""
 
 from itertools import chain
 from typing import Any
@@ -95,7 +95,7 @@ def _source(source: Obj, path: Path) -> Errors:
 
 
 def validate_status(new: Obj, old: Obj) -> Errors:
-    """Unlike for other kinds, the metadata is checked like a new object's."""
+    """Validates a VolumeAttachment's status update. Unlike for other kinds, metadata is validated as on create."""
     status, path = new["status"], Path("status")
     yield from object_meta(new["metadata"], False, names.dns1123_subdomain)
     if len("".join(chain.from_iterable((status.get("attachmentMetadata") or {}).items())).encode()) > MOST_METADATA:

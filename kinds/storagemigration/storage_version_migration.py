@@ -1,4 +1,4 @@
-"""StorageVersionMigrations: what the server refuses and shows in tables."""
+"""StorageVersionMigrations: validation and table columns."""
 
 import re
 

@@ -1,7 +1,8 @@
-"""HAProxy's files for the published routes. Pure.
+"""Renders HAProxy's configuration from the published routes, without side effects.
 
-Each port of the listeners has a frontend, and each way to a Service a backend section. The rules of a frontend are
-always the same: they look the section up in the tables of `tables.py`. So values of users are never parts of a rule.
+Each listener port has a frontend, and each combination of Service and connection settings a backend section. A
+frontend's rules are fixed: they look up the backend in the tables of `tables.py`. So user input is never part of a
+rule.
 """
 
 import re
@@ -71,7 +72,9 @@ _PARTS = {
 
 @dataclass(frozen=True, slots=True)
 class HaproxySetup:
-    """Where HAProxy runs. `user` and `group` are those of its workers, "" for the ones it is started with."""
+    """Host-specific HAProxy settings. Workers run as `user` and `group`; "" keeps the identity HAProxy was started
+    with.
+    """
 
     folder: str
     #: Those of the host.
@@ -87,17 +90,19 @@ class HaproxySetup:
         return f":{port},:::{port} v6only" if self.v6 else f":{port}"
 
     def bind(self, name: str) -> str:
-        """A socket on which this process listens for itself."""
+        """Returns the `bind` argument of a Unix socket over which HAProxy connects to itself."""
         return f"unix@{self.folder}/{ROOT}/{name}.sock mode 600{f' user {self.user}' if self.user else ''}"
 
     def address(self, name: str) -> str:
-        """The same socket as the workers see it."""
+        """Returns the address of an internal Unix socket as seen from the workers' chroot."""
         return f"unix@{'' if self.user else f'{self.folder}/{ROOT}'}/{name}.sock"
 
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """`texts` by name; a change of them needs a reload. Servers can also be changed while it runs."""
+    """A complete HAProxy configuration. `texts` maps file names to contents; changing them needs a reload. Servers can
+    change at runtime.
+    """
 
     texts: Mapping[str, str] = field(default_factory=dict)
     #: By the name of the backend section, as `ways`.
@@ -106,29 +111,29 @@ class Files:
     place: HaproxySetup = HaproxySetup("")
 
     def config(self) -> str:
-        """The main file, with the present servers."""
+        """Returns the text of haproxy.cfg with the current servers."""
         sections = (_section(name, slots, self.ways[name], self.place) for name, slots in self.servers.items())
         return self.texts[CONFIG] + "".join(sections)
 
     def moved(self, names: Iterable[str], targets: Targets, grows: bool = True) -> "Files":
-        """A copy in which these sections have their present endpoints; see `arrange`."""
+        """Returns a copy in which the named backends have their current endpoints; see `arrange`."""
         known = [name for name in names if name in self.servers]
         changed = {name: arrange(self.servers[name], targets(self.ways[name].backend), grows) for name in known}
         return replace(self, servers={**self.servers, **changed})
 
 
 def files(documents: Iterable[RoutesDocument], targets: Targets, place: HaproxySetup, before: Files = Files()) -> Files:
-    """Endpoints keep their places in the files `before`."""
-    made = tables(documents, place.folder)
-    texts = {**made.files, CODE: Path(__file__).with_name(CODE).read_text(), NO_ANSWER: _UNAVAILABLE}
-    frontends = [_frontends(port, made, texts, place) for port in sorted(made.ports.keys() - place.taken)]
+    """Renders the HAProxy configuration for route documents. Endpoints keep the server slots they have in `before`."""
+    routing = tables(documents, place.folder)
+    texts = {**routing.files, CODE: Path(__file__).with_name(CODE).read_text(), NO_ANSWER: _UNAVAILABLE}
+    frontends = [_frontends(port, routing, texts, place) for port in sorted(routing.ports.keys() - place.taken)]
     users = []
-    for one in made.users:
+    for one in routing.users:
         known = [text(line).replace(":", " password ") for line in one.lines if APR1 not in line]
         users.append("\n    user ".join((f"\nuserlist {digest(repr(one))}", *known)))
     fixed = _part("inside", bind=place.bind("inside"), address=place.address("inside"))
     texts[CONFIG] = "".join((_head(place), *sorted(users), "\n", *frontends, fixed))
-    ways = dict([one for one in before.ways.items() if one[0] not in made.ways][-MAX_UNUSED:]) | made.ways
+    ways = dict([one for one in before.ways.items() if one[0] not in routing.ways][-MAX_UNUSED:]) | routing.ways
     for tls in filter(None, {way.backend.tls for way in ways.values()}):
         texts |= {f"{digest(pem)}.pem": pem for pem in (tls.authorities, tls.client) if pem}
     servers = {name: arrange(before.servers.get(name, ()), targets(way.backend)) for name, way in ways.items()}
@@ -136,7 +141,7 @@ def files(documents: Iterable[RoutesDocument], targets: Targets, place: HaproxyS
 
 
 def check(document: RoutesDocument) -> None:
-    """Raises ValueError if HAProxy's files cannot have a part of it."""
+    """Validates that a route document can be rendered for HAProxy. Raises ValueError."""
     files([document], lambda backend: (), HaproxySetup("/"))
 
 
@@ -258,14 +263,15 @@ def _section(name: str, slots: Slots, way: Way, place: HaproxySetup) -> str:
 
 
 def arrange(before: Slots, targets: Sequence[str], grows: bool = True) -> Slots:
-    """Targets that are there keep their places, since a change of place would end the connections to them.
+    """Assigns endpoints to the server slots of an HAProxy backend.
 
-    A new one never takes a place from another: HAProxy would go on to lead clients, whose requests ran at that moment,
-    to the old address. It takes the place that was empty for longest, as far as the order tells. Places never become
-    fewer: a roll-out has more targets for a while, and each change of their number is a reload.
+    Existing endpoints keep their slots, since a move would close their connections. A new endpoint never directly
+    replaces another: HAProxy would keep routing clients with requests in flight to the old address. It takes the slot
+    that has been empty longest, judging by order. The slot count never shrinks: a rollout briefly has more endpoints,
+    and each resize needs a reload.
 
-    While new files are read, the present worker cannot get more places (`grows`): there, new ones take any place if
-    there are not enough empty ones.
+    During a reload the current worker cannot get more slots (`grows` is false); new endpoints then reuse slots if too
+    few are empty.
     """
     placed, wanted = set(before), set(targets)
     new = [target for target in targets if target not in placed]
@@ -282,10 +288,10 @@ def arrange(before: Slots, targets: Sequence[str], grows: bool = True) -> Slots:
 
 
 def commands(before: Files, after: Files, names: Iterable[str] | None = None, sure: bool = True) -> list[str] | None:
-    """Brings a running HAProxy from one state to the other; None if it has to read its files again.
+    """Returns the Runtime API commands that take HAProxy from `before` to `after`, or None if a reload is needed.
 
-    `names` are the backends that may have changed, if that is known. Unless `sure`, their servers may be others than
-    those `before`, and so all are told.
+    `names` are the backends that may have changed, if known. Unless `sure`, their servers may differ from `before`, so
+    all are set.
     """
     maps = [] if before.texts is after.texts else _routes(before, after)
     if maps is None:
@@ -305,9 +311,9 @@ def _routes(before: Files, after: Files) -> list[str] | None:
         return None
     old, new = (dict(line.split(" ") for line in one.texts[PATHS].splitlines()) for one in (before, after))
     file = f"map {after.place.folder}/{PATHS}"
-    told = [f"{'set' if key in old else 'add'} {file} {key} {to}" for key, to in new.items() if old.get(key) != to]
-    told += [f"del {file} {key}" for key in old.keys() - new.keys()]
-    return told if all(_TOLD.fullmatch(line) for line in told) else None
+    updates = [f"{'set' if key in old else 'add'} {file} {key} {to}" for key, to in new.items() if old.get(key) != to]
+    updates += [f"del {file} {key}" for key in old.keys() - new.keys()]
+    return updates if all(_TOLD.fullmatch(line) for line in updates) else None
 
 
 def _changes(name: str, before: Slots, after: Slots) -> Iterator[str]:

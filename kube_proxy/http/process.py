@@ -1,7 +1,7 @@
-"""One HAProxy process: started, told to read its files again, changed while it runs, ended.
+"""Starts, reloads, updates and stops the HAProxy process.
 
-It continues while this service is restarted, since connections through it must not end for that. The next service finds
-it by a file with its process id. Its workers, which talk to clients, run as a user without rights and see no files.
+HAProxy survives restarts of kube-proxy, so that connections stay open, and is found again by its PID file. Its workers,
+which talk to clients, run unprivileged and see no files.
 """
 
 import asyncio
@@ -31,7 +31,7 @@ PATIENCE_SECONDS, LOOK_SECONDS = 10.0, 0.02
 
 
 class ProxyError(Exception):
-    """The message is one sentence, with the beginning of what HAProxy said."""
+    """An HAProxy operation failed. The message is one sentence, with the start of HAProxy's output."""
 
 
 class FilesRefused(ProxyError):
@@ -52,7 +52,7 @@ class HaproxyProcess:
 
     @property
     def pid(self) -> int:
-        """0 if none runs for this folder."""
+        """The PID of HAProxy, or 0 if it is not running."""
         return http_proxy_pid(self.folder)
 
     def _note(self, pid: int) -> None:
@@ -79,7 +79,7 @@ class HaproxyProcess:
             raise FilesRefused(self.complaint() or "haproxy refuses its files")
 
     async def load(self) -> None:
-        """Starts HAProxy or lets it read its files, which have to be checked before. Raises ProxyError."""
+        """Starts or reloads HAProxy. Validate the configuration with `check` first. Raises ProxyError."""
         before = await self.worker()
         if pid := self.pid:
             self._note(pid)  # it may be known by its socket only
@@ -110,7 +110,7 @@ class HaproxyProcess:
             await asyncio.sleep(LOOK_SECONDS)
 
     def complaint(self) -> str:
-        """What was wrong since the last start or change of files, in HAProxy's words."""
+        """Returns the first alerts that HAProxy logged since its last start or reload."""
         try:
             lines = (self.folder / LOG).read_text(errors="replace").splitlines()
         except OSError:
@@ -120,10 +120,10 @@ class HaproxyProcess:
     async def worker(self) -> str:
         """The process id of the worker that answers commands; "" if none does."""
         try:
-            said = await self.command("show info")
+            response = await self.command("show info")
         except ProxyError:
             return ""
-        return next((line.removeprefix("Pid: ") for line in said.splitlines() if line.startswith("Pid: ")), "")
+        return next((line.removeprefix("Pid: ") for line in response.splitlines() if line.startswith("Pid: ")), "")
 
     async def _run(self, mode: str) -> subprocess.Popen[bytes]:
         """Its messages go to a file, since each change of files makes five. The file begins anew with each check."""
@@ -149,14 +149,14 @@ class HaproxyProcess:
             raise ProxyError(f"haproxy cannot be run: {error.strerror}; install it on this node") from error
 
     async def tell(self, commands: Sequence[str]) -> None:
-        """Raises ProxyError if one is refused."""
+        """Sends Runtime API commands in batches. Raises ProxyError if a command is rejected."""
         for start in range(0, len(commands), MAX_COMMANDS):
             for line in (await self.command("; ".join(commands[start : start + MAX_COMMANDS]))).splitlines():
                 if line.startswith(("No such", "Unknown", "Invalid", "Require", "entry not", "Can't find")):
                     raise ProxyError(f"haproxy does not take a change of endpoints: {line}")
 
     async def command(self, line: str, socket: str = SOCKET) -> str:
-        """The answer to commands of HAProxy's Runtime API. Raises ProxyError."""
+        """Sends a line to HAProxy's Runtime API and returns the response. Raises ProxyError."""
         try:
             reader, writer = await asyncio.open_unix_connection(str(self.folder / socket))
             with contextlib.closing(writer):

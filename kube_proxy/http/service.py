@@ -42,11 +42,13 @@ class Secret(msgspec.Struct, frozen=True):
 
 
 def published(client: Source, clock: Clock) -> Informer[Secret]:
-    """The Secrets with routes; nodes may read no others."""
+    """Returns an informer for the Secrets that contain routes; nodes may read no others."""
     return Informer(client, f"/api/v1/namespaces/{NAMESPACE}/secrets", Secret, clock, {"fieldSelector": f"type={TYPE}"})
 
 
 class HttpProxy:
+    """Reconciles this node's HAProxy with the published routes and EndpointSlices."""
+
     def __init__(
         self, routes: Informer[Secret], informers: Informers, process: HaproxyProcess, place: HaproxySetup, clock: Clock
     ) -> None:
@@ -83,7 +85,7 @@ class HttpProxy:
         self._dirty.set()
 
     async def run(self, informers: Informers) -> None:
-        """Runs for ever; `informers` are run by somebody else."""
+        """Runs the sync loop until cancelled. The caller runs `informers`."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._secrets.run())
             await informers.synced()
@@ -125,10 +127,10 @@ class HttpProxy:
         """
         if self._applied is not None and not self._has_new_routes:
             moved, self._moved = self._moved, set()
-            wanted = self._applied.moved(moved, self._targets)
-            if (told := haproxy.commands(self._applied, wanted, moved)) is None:
+            desired = self._applied.moved(moved, self._targets)
+            if (commands := haproxy.commands(self._applied, desired, moved)) is None:
                 self._moved |= moved  # the present worker hears of them while the next one begins
-            await self._apply(wanted, told)
+            await self._apply(desired, commands)
             return
         self._has_new_routes = False
         documents = self._documents()
@@ -153,15 +155,15 @@ class HttpProxy:
 
     async def _take(self, documents: Sequence[RoutesDocument], taken: frozenset[int] = frozenset()) -> None:
         """Without the listeners on `taken` ports, which are tried again with the next change of routes."""
-        wanted = haproxy.files(documents, self._targets, replace(self._place, taken=taken), self._applied or Files())
+        desired = haproxy.files(documents, self._targets, replace(self._place, taken=taken), self._applied or Files())
         self._backends = {}
-        for name, way in {**(self._applied or wanted).ways, **wanted.ways}.items():
+        for name, way in {**(self._applied or desired).ways, **desired.ways}.items():
             self._backends.setdefault(f"{way.backend.namespace}/{way.backend.service}", []).append(name)
         # After a try with other ports, the present worker may have been told of endpoints.
-        told = haproxy.commands(self._applied, wanted, sure=not taken) if self._applied is not None else None
+        commands = haproxy.commands(self._applied, desired, sure=not taken) if self._applied is not None else None
         try:
-            await self._apply(wanted, told)
-            await self._checked_tls.serve(wanted.ways.values())
+            await self._apply(desired, commands)
+            await self._checked_tls.serve(desired.ways.values())
             if self._moved:
                 self._dirty.set()  # more places are needed
         except PortsTaken as error:
@@ -261,7 +263,7 @@ class HttpProxy:
 
 
 def on_node(folder: Path, client: Source, informers: Informers, clock: Clock, v6: bool = False) -> HttpProxy:
-    """The proxy of this node. Call this before the informers run."""
+    """Creates this node's ingress proxy. Call it before the informers run."""
     user, group = worker_identity()
     place = HaproxySetup(str(folder), os.cpu_count() or 1, user, group, v6=v6)
     return HttpProxy(published(client, clock), informers, HaproxyProcess(folder), place, clock)

@@ -52,7 +52,7 @@ class Way(Struct, frozen=True):
 
     @property
     def socket(self) -> str:
-        """Where `tls.py` waits for connections to this backend."""
+        """The name of the Unix socket on which `tls.py` accepts connections for this backend."""
         return f"tls-{digest(repr(self.backend))[:12]}"
 
 
@@ -152,7 +152,7 @@ def _trusted(port: Port, claims: Iterable[HostClaim]) -> dict[str, dict[str, boo
 
 
 def merged(documents: Iterable[routes.RoutesDocument]) -> dict[int, Port]:
-    """The listeners of all documents, as one for each port and host."""
+    """Merges the listeners of all route documents into one per port and hostname."""
     found: dict[int, dict[str, list[routes.ProxyListener]]] = {}
     for one in (one for document in documents for one in document.listeners):
         found.setdefault(one.port, {}).setdefault(one.host, []).append(one)
@@ -195,7 +195,9 @@ def _nearest(port: Port, host: str) -> routes.ProxyListener | None:
 
 
 def is_shared(port: Port) -> bool:
-    """Whether clients may have the certificate of one host and ask for another one."""
+    """Returns whether a TLS port has several listeners, so that a request's SNI and Host header may select different
+    ones.
+    """
     return len(port) > 1 and any(listener.tls for listener in port.values())
 
 
@@ -276,7 +278,7 @@ def _expression(pattern: str, files: dict[str, str], folder: str) -> dict[str, s
 
 
 def lua(value: object) -> str:
-    """A value as the source of a Lua table, without what is empty."""
+    """Serializes a value as a Lua literal, omitting empty fields."""
     match value:
         case bool():
             return str(value).lower()
@@ -301,14 +303,14 @@ def lua(value: object) -> str:
 
 
 def text(value: str) -> str:
-    """The value itself. Raises ValueError if it could be more than one word of a file."""
+    """Validates that a value is a single token in an HAProxy file, and returns it. Raises ValueError."""
     if not value.isprintable() or " " in value or len(value) > MAX_WORD:
         raise ValueError(f"{value[:80]!r} cannot stand in a file of HAProxy")
     return value
 
 
 def backend_name(backend: routes.RouteBackend) -> str:
-    """Unique, since no part contains a colon."""
+    """Returns the name of a backend's HAProxy section. It is unique, since no part contains a colon."""
     if backend == routes.NOBODY:
         return "status-500"
     if backend.tls is not None and not _HOST.fullmatch(backend.tls.host):

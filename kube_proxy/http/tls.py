@@ -36,7 +36,7 @@ class CheckedTls:
         self._troubles = Troubles("TLS to applications")
 
     async def serve(self, ways: Iterable[Way]) -> None:
-        """Waits for connections to these backends, and no others. HAProxy's files have to be there."""
+        """Opens and closes Unix listeners to match these backends. HAProxy's files must already be written."""
         wanted = {way.socket: (way.backend, tls) for way in ways if (tls := way.backend.tls) is not None and tls.names}
         for name in self._servers.keys() - wanted.keys():
             self._servers.pop(name).close()
@@ -76,7 +76,9 @@ class CheckedTls:
 
 
 def is_one_of(names: Iterable[str], certified: Iterable[tuple[str, str]]) -> bool:
-    """`certified` are kinds and values. A certificate for `*.example.com` is right for all names one level below."""
+    """Returns whether any of `names` matches a certificate's SANs, given as (type, value). A wildcard such as
+    `*.example.com` matches one label.
+    """
     found = {(kind, value.lower() if kind == "DNS" else value) for kind, value in certified}
     right = {("URI", one) for one in names if ":" in one}
     right |= {("DNS", form) for one in names for form in (one, f"*.{one.partition('.')[2]}") if ":" not in one}

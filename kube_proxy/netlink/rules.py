@@ -56,7 +56,7 @@ class NftRule:
         return number(4, self.sets[-1].identity)
 
     def within(self, wanted: Sequence[Span], key: SetField, inverted: bool = False) -> None:
-        """Whether the register's value is in one of the spans."""
+        """Adds a match of the register's value against integer ranges."""
         pairs, operator = joined(wanted), _OTHER if inverted else _EQUAL
         if len(pairs) > 1:
             mine = self.own(sets.INTERVAL, key, sets.spans(pairs, key.size))
@@ -179,7 +179,9 @@ _WORDS: list[tuple[re.Pattern[str], Callable[[NftRule, re.Match[str]], None]]] =
 
 
 def translate(words: str, v6: bool, numbers: Iterator[int]) -> NftRule:
-    """Raises UnknownWordsError if only nft(8) knows what the rule says."""
+    """Compiles a rule in nft syntax to kernel expressions. Raises `UnknownWordsError` for syntax that only nft(8)
+    supports.
+    """
     rule, rest = NftRule(v6, numbers), words
     while rest:
         for pattern, build in _WORDS:

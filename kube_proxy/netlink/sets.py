@@ -1,4 +1,4 @@
-"""Sets and maps, and their elements."""
+"""Encodes nftables sets, maps and their elements for netlink."""
 
 import re
 import socket
@@ -71,7 +71,7 @@ def _kind(words: str) -> SetField:
 
 @dataclass(frozen=True, slots=True)
 class Declaration:
-    """`values` is None for sets, and () for maps to verdicts."""
+    """The key and value types of an nftables set or map. `values` is None for sets and () for verdict maps."""
 
     keys: tuple[SetField, ...]
     values: tuple[SetField, ...] | None
@@ -92,7 +92,9 @@ def declared(words: str) -> Declaration:
 
 
 def new_set(table: str, name: str, words: str, identity: int) -> bytes:
-    """Raises UnknownWordsError for a map whose types only nft can name."""
+    """Encodes the message that creates a set or map. Raises `UnknownWordsError` for map types that only nft(8)
+    supports.
+    """
     found = declared(words)
     if " typeof " in words or found.values:
         raise UnknownWordsError(words)

@@ -28,7 +28,9 @@ Message = tuple[int, bytes]
 
 
 def messages(table: str, change: TableChange, v6: bool) -> Iterator[Message]:
-    """In the order of `kube_proxy.rules.transaction`. Raises UnknownWordsError."""
+    """Yields the netlink messages for a table change, in the order of `kube_proxy.rules.transaction`. Raises
+    `UnknownWordsError`.
+    """
     numbers = itertools.count(1)
     for name, words in change.new_sets.items():
         yield _NEW_SET, sets.new_set(table, name, words, next(numbers))
@@ -64,18 +66,18 @@ def _rule(table: str, chain: str, words: str, v6: bool, numbers: Iterator[int]) 
 
 
 class TableSocket:
-    """Belongs to the network of the thread that first uses it.
+    """A netlink socket for nftables transactions, in the network namespace of the thread that first uses it.
 
-    It stays open, since closing it would wait until the kernel has freed what the last change has removed.
+    It stays open, since closing would block until the kernel has freed what the last change removed.
     """
 
     def __init__(self) -> None:
         self._socket: socket.socket | None = None
 
     def change(self, family: str, table: str, change: TableChange) -> bool:
-        """Returns False, and changes nothing, if this needs nft(8). Raises NftError if the kernel refuses the change.
+        """Applies a table change atomically; blocks for about a millisecond.
 
-        Blocks for about a millisecond, since netlink is local.
+        Returns False and changes nothing if nft(8) is needed. Raises NftError if the kernel rejects the change.
         """
         head = struct.pack("!BBH", FAMILIES[family], 0, 0)
         try:

@@ -20,7 +20,7 @@ LINE_BYTES = 4 << 20
 
 
 async def serve(path: Path, announce: Callable[[PodAddress], Awaitable[bool]]) -> None:
-    """Runs until it is cancelled. Raises OSError if the socket cannot be made."""
+    """Accepts the kubelet's new-pod notifications on a Unix socket until cancelled. Raises OSError if binding fails."""
 
     async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with contextlib.suppress(OSError, ValueError):  # ValueError: a line without end
@@ -38,7 +38,7 @@ async def serve(path: Path, announce: Callable[[PodAddress], Awaitable[bool]]) -
 
 
 def bound(path: Path) -> socket.socket:
-    """A socket for this user alone. Nobody can connect before a server listens."""
+    """Returns a bound Unix socket with mode 0600. Nobody can connect until a server listens."""
     path.unlink(missing_ok=True)
     found = socket.socket(socket.AF_UNIX)
     found.bind(str(path))

@@ -56,6 +56,8 @@ class PolicyChain:
 
 
 class Isolation:
+    """Maintains the nftables chains of the NetworkPolicies that select this node's pods."""
+
     def __init__(self, draft: Draft, network: Network, peers: PeerSets) -> None:
         self._draft = draft
         self._network = network
@@ -72,7 +74,7 @@ class Isolation:
         draft.settle = self._settle
 
     def put_pod(self, pod: PodAddress) -> None:
-        """A new pod, or one that keeps its addresses."""
+        """Adds a local pod, or updates a pod whose IPs are unchanged."""
         namespace, name = pod.metadata.namespace, pod.metadata.name
         found = self._pods.setdefault(namespace, {}).setdefault(name, Isolated(pod))
         found.pod = pod

@@ -33,7 +33,7 @@ class PeerPods:
 
 @dataclass(slots=True, eq=False)
 class NamedPort:
-    """Addresses with the number that each pod gives to a port's name."""
+    """An nftables set of the pod IPs and port numbers for a named port."""
 
     name: str
     users: int = 0
@@ -59,7 +59,9 @@ class PeerSets:
         self._made = 0
 
     def group(self, peer: Peer, namespace: str) -> bytes:
-        """The key of the peer's group, with one more user. `namespace` is the policy's."""
+        """Acquires a reference to the IP set of a NetworkPolicy peer and returns its key. `namespace` is
+        the policy's.
+        """
         own = peer.namespaceSelector is None
         parts = (namespace if own else None, peer.namespaceSelector, peer.podSelector)
         key = msgspec.json.encode(parts, order="sorted")
@@ -83,7 +85,7 @@ class PeerSets:
         return self._groups[key].name
 
     def leave(self, key: bytes) -> None:
-        """Removes the set after its last user; no rule may name it any more."""
+        """Releases a reference to a peer's IP set. The last release deletes the set, so no rule may still use it."""
         found = self._groups[key]
         found.users -= 1
         if found.users:
@@ -95,7 +97,7 @@ class PeerSets:
         self._draft.drop_set(found.name)
 
     def named_port(self, name: str, protocol: str) -> str:
-        """The set of a port's name, with one more user."""
+        """Acquires a reference to the set for a named port and returns the set's name."""
         found = self._ports.get((protocol, name))
         if found is None:
             self._made += 1
@@ -128,7 +130,7 @@ class PeerSets:
         return min((self._pods.get(namespace, {}), *labelled), key=len).values()
 
     def label(self, namespace: str, labels: Labels | None) -> None:
-        """The namespace has these labels now, or None: it is gone."""
+        """Updates the sets after a namespace's labels changed. None means the namespace was deleted."""
         if labels is None:
             self._labels.pop(namespace, None)
         else:
@@ -156,7 +158,7 @@ class PeerSets:
                 self._draft.put(self._ports[key].name, element)
 
     def remove(self, pod: PodAddress) -> None:
-        """`pod` is the same as when it joined."""
+        """Removes a pod's IPs from all sets. `pod` must equal the value passed to `join`."""
         for label in pod.metadata.labels.items():
             alike = self._labelled[pod.metadata.namespace, *label]
             del alike[pod.metadata.name]

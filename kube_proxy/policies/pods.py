@@ -45,7 +45,7 @@ class Pods:
             self._take_out(old, None)
 
     def is_free(self, address: str) -> bool:
-        """False for addresses of the other IP family."""
+        """Returns whether no pod has this IP; False for the other IP family."""
         return (":" in address) == self._network.v6 and address not in self._holders
 
     def _may_have(self, pod: PodAddress, address: str) -> bool:

@@ -77,7 +77,7 @@ class PolicyService:
         return True
 
     async def run(self) -> None:
-        """Runs for ever."""
+        """Enforces NetworkPolicies until cancelled."""
         await self._permitted()
         async with asyncio.TaskGroup() as group:
             group.create_task(self._policies.run())

@@ -48,7 +48,7 @@ class PodMeta(BriefMeta, frozen=True):
 
 
 class PodAddress(Struct, frozen=True):
-    """The apiserver makes these of pods (kinds/networking/pod_address.py)."""
+    """A pod's IPs, labels and named ports, as derived by the apiserver (kinds/networking/pod_address.py)."""
 
     metadata: PodMeta
     nodeName: str = ""

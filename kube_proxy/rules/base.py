@@ -86,7 +86,7 @@ def map_types(network: Network) -> dict[str, str]:
 
 
 def endpoint_keys(protocol: str, network: Network) -> dict[str, str]:
-    """What the keys of the maps to endpoints begin with."""
+    """Returns the nft expression that starts the key of each endpoint map, by map name."""
     port = f"{protocol} dport"
     end = f"{network.family} daddr . {port}"
     return {ENDPOINTS + protocol: end, OUTSIDE + protocol: end, NODE_PORT + protocol: port}

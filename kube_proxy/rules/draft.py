@@ -1,6 +1,5 @@
-"""The wanted state of a table, which notes what has changed since the kernel had it.
-
-So an update costs what the change costs, however large the table is.
+"""The desired state of an nftables table, with change tracking: an update's cost depends on the change, not on the
+table's size.
 """
 
 from collections.abc import Callable, Mapping
@@ -22,7 +21,9 @@ class ElementChange:
 
 @dataclass(frozen=True, slots=True)
 class TableChange:
-    """Everything new is declared before chains are filled, since they may name any chain. What is unused goes last."""
+    """The diff between two states of an nftables table. New objects are declared before chains are filled, since rules
+    may refer to any chain; deletions come last.
+    """
 
     new_sets: Mapping[str, str]
     #: New chains, and those with other rules than before.
@@ -90,7 +91,7 @@ class Draft:
         self._chains.setdefault(name, self._rules.chains.pop(name))
 
     def put_set(self, name: str, declaration: str) -> None:
-        """A new set or map, without elements. A name is never used again for another declaration."""
+        """Adds an empty set or map. A name is never reused for another declaration."""
         self._sets.setdefault(name, None)
         self._rules.sets[name] = declaration
         self._rules.elements[name] = {}
@@ -108,7 +109,7 @@ class Draft:
             elements[key] = verdict
 
     def drop(self, where: str, key: str) -> None:
-        """Does nothing if the element is not there."""
+        """Removes an element from a set or map, if present."""
         old = self._rules.elements[where].pop(key, None)
         if old is not None:
             self._elements.setdefault(where, {}).setdefault(key, old)
@@ -123,6 +124,6 @@ class Draft:
         return difference(old, new)
 
     def sent(self) -> None:
-        """The kernel has the present state."""
+        """Marks the current state as written to the kernel."""
         self.settle()
         self._chains, self._sets, self._elements = {}, {}, {}

@@ -21,14 +21,18 @@ BALANCE = "balance-"
 
 @dataclass(slots=True)
 class Ruleset:
-    """`elements[map][key]` is the verdict, or "" in a plain set. Equal rulesets need no transaction."""
+    """The chains, sets and elements of an nftables table. `elements[map][key]` is the verdict, or "" in a plain set.
+    Equal rulesets need no transaction.
+    """
 
     chains: dict[str, tuple[str, ...]] = field(default_factory=dict)
     sets: dict[str, str] = field(default_factory=dict)
     elements: dict[str, dict[str, str]] = field(default_factory=dict)
 
     def add(self, where: str, key: str, verdict: str = "") -> None:
-        """Keeps the first verdict for a key, since two Services may claim the same external address and port."""
+        """Adds an element. The first verdict for a key wins, since two Services may claim the same external IP and
+        port.
+        """
         self.elements[where].setdefault(key, verdict)
 
 
@@ -58,7 +62,7 @@ def add_service(rules: Ruleset, service: ServicePort, network: Network) -> None:
 
 
 def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, ...], network: Network) -> None:
-    """Adds elements, and chains for all Services with so many endpoints."""
+    """Adds a Service port as map elements, using chains shared by all Services with the same endpoint count."""
     protocol, port = service.protocol, service.port
     chain = add_shared(rules, base.ENDPOINTS + protocol, service, len(endpoints), network)
     rules.add(base.SERVICE_IPS, address_key(service.cluster_ip, service), f"goto {chain}")
@@ -78,7 +82,7 @@ def add_plain(rules: Ruleset, service: ServicePort, endpoints: tuple[Endpoint, .
 
 
 def add_shared(rules: Ruleset, where: str, service: ServicePort, count: int, network: Network) -> str:
-    """The chain that leads to one of `count` endpoints in this map."""
+    """Adds the shared chain that DNATs to one of `count` endpoints in a map, and returns its name."""
     protocol = service.protocol
     chain = f"{BALANCE}{where}-{count}{'-by-client' if service.by_client else ''}"
     key = f"{base.endpoint_keys(protocol, network)[where]} . {number_below(count, service, network)}"
@@ -88,7 +92,9 @@ def add_shared(rules: Ruleset, where: str, service: ServicePort, count: int, net
 
 
 def number_below(count: int, service: ServicePort, network: Network) -> str:
-    """Random, or for each client the same on all nodes."""
+    """Returns the nft expression that picks an endpoint index: random, or a source IP hash that is the same on all
+    nodes.
+    """
     return f"jhash {network.family} saddr mod {count} seed 0x1" if service.by_client else f"numgen random mod {count}"
 
 
@@ -98,7 +104,9 @@ def spread(rules: Ruleset, where: str, key: str, endpoints: tuple[Endpoint, ...]
 
 
 def mark_outsiders(network: Network) -> tuple[str, ...]:
-    """Connections from outside of the cluster to a cluster address must return through this node."""
+    """Returns the rules that mark external traffic to a cluster IP for masquerading, so that replies return through
+    this node.
+    """
     if network.masquerade_all:
         return (f"jump {base.CHAIN_MARK}",)
     if network.cluster_cidr:
@@ -139,7 +147,7 @@ def external_rules(service: ServicePort, is_served_here: bool, network: Network)
 
 
 def balance(service: ServicePort, endpoints: tuple[Endpoint, ...], network: Network) -> tuple[str, ...]:
-    """First the endpoints of remembered clients, then a random one, all with equal probability."""
+    """Returns a Service port's load-balancing rules: session affinity first, then a uniformly random endpoint."""
     kept = endpoints if service.affinity_seconds else ()
     rules = [f"{network.family} saddr @{affinity_set(service, e)} goto {endpoint_chain(service, e)}" for e in kept]
     if len(endpoints) == 1:
@@ -173,12 +181,14 @@ def endpoint_chain(service: ServicePort, endpoint: Endpoint, kind: str = "endpoi
 
 
 def affinity_set(service: ServicePort, endpoint: Endpoint) -> str:
-    """The name contains the timeout, so that a set's declaration never changes while it is in use."""
+    """Returns the name of an endpoint's session affinity set. It includes the timeout, so that a set's declaration
+    never changes while in use.
+    """
     return endpoint_chain(service, endpoint, "affinity", f"/{service.affinity_seconds}s")
 
 
 def outside_maps(service: ServicePort) -> dict[str, str]:
-    """The map for each address but the cluster IP."""
+    """Returns the name of the nftables map for each external IP and load balancer IP."""
     chosen = dict.fromkeys(service.external_ips, base.EXTERNAL_IPS)
     return chosen | dict.fromkeys(service.load_balancer_ips, base.SERVICE_IPS)
 

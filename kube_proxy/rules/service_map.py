@@ -30,7 +30,11 @@ MAX_ENDPOINTS = 200_000
 
 
 class Endpoint(Struct, frozen=True, order=True, gc=False):
-    """Not a dataclass: one Service can have 100,000, and these are made and compared five times as quickly."""
+    """A backend IP and port of a Service, with conditions and topology hints.
+
+    A Struct rather than a dataclass: a Service can have 100,000, and Structs are created and compared five times
+    faster.
+    """
 
     ip: str
     port: int
@@ -70,7 +74,7 @@ class ServicePort:
 
     @property
     def is_plain(self) -> bool:
-        """Whether all its endpoints are alike for all clients, and it has few addresses."""
+        """Whether the port can use shared chains: no affinity sets, no Local traffic policy, and few external IPs."""
         addresses = len(self.external_ips) + len(self.load_balancer_ips)
         return not (self.affinity_seconds or self.internal_local or self.external_local) and addresses <= MAX_ADDRESSES
 
@@ -167,7 +171,7 @@ def endpoints_by_port(slices: Iterable[views.EndpointSlice], node: str) -> dict[
 
 
 def endpoint_of(endpoint: views.SliceEndpoint, node_name: str) -> Endpoint:
-    """Its port is not set yet."""
+    """Converts an EndpointSlice endpoint, leaving its port at 0."""
     conditions, hints = endpoint.conditions, endpoint.hints or Hints()
     return Endpoint(
         ip=str(ip_address(endpoint.addresses[0])),
@@ -183,7 +187,7 @@ def endpoint_of(endpoint: views.SliceEndpoint, node_name: str) -> Endpoint:
 
 
 def choose(service: ServicePort, node_name: str, zone: str) -> tuple[tuple[Endpoint, ...], tuple[Endpoint, ...]]:
-    """The endpoints for the traffic policies Cluster and Local; none for one that no client uses."""
+    """Returns the endpoints for the Cluster and Local traffic policies; empty for a policy that is not in use."""
     cluster = local = near = tuple[Endpoint, ...]()
     is_outside = service.is_externally_accessible
     # Clients on this node need cluster-wide endpoints, too: externalTrafficPolicy Local does not apply to them.
@@ -200,6 +204,8 @@ def choose(service: ServicePort, node_name: str, zone: str) -> tuple[tuple[Endpo
 
 
 def usable(endpoints: Sequence[Endpoint]) -> tuple[Endpoint, ...]:
-    """Those that are ready, or else those that are being deleted but still answer: better than refusing all clients."""
+    """Returns the ready endpoints, or else the terminating endpoints that are still serving, rather than rejecting all
+    clients (KEP-1669).
+    """
     ready = tuple(e for e in endpoints if e.ready)
     return ready or tuple(e for e in endpoints if e.serving and e.terminating)

@@ -36,7 +36,7 @@ class ServiceRules:
         self._claims: defaultdict[str, dict[str, dict[str, str]]] = defaultdict(dict)
 
     def limit(self, service_cidrs: tuple[str, ...]) -> None:
-        """The ranges in which addresses without a Service lead nowhere."""
+        """Sets the Service CIDRs, in which traffic to unallocated IPs is dropped."""
         self.network = replace(self.network, service_cidrs=service_cidrs)
         self.draft.put_chain("cluster-ips-check", base.cluster_ips_check(self.network))
 
@@ -65,11 +65,11 @@ class ServiceRules:
                 for is_chosen, addresses in enumerate((port.load_balancer_ips, port.external_ips)):
                     for address in addresses:
                         key = (address, port.protocol, port.port)
-                        wishes = self._wishes.setdefault(key, set())
-                        concerned |= {one[2] for one in wishes and [min(wishes)]}
-                        change(wishes, (is_chosen, port.created, name))
-                        concerned |= {one[2] for one in wishes and [min(wishes)]}
-                        if not wishes:
+                        claimants = self._wishes.setdefault(key, set())
+                        concerned |= {one[2] for one in claimants and [min(claimants)]}
+                        change(claimants, (is_chosen, port.created, name))
+                        concerned |= {one[2] for one in claimants and [min(claimants)]}
+                        if not claimants:
                             del self._wishes[key]
         return [*sorted(concerned - {name}), name]
 

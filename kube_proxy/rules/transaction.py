@@ -8,7 +8,9 @@ from kube_proxy.rules.draft import TableChange
 
 
 def update(change: TableChange, network: Network, name: str = TABLE, is_whole: bool = False) -> str:
-    """Its size depends on the change only, "" if there is none. If it `is_whole`, it replaces an existing table."""
+    """Renders a table change as an nft script, "" if empty; its size depends only on the change. With `is_whole`, the
+    script replaces an existing table.
+    """
     table = f"{network.family} {name}"
     before = [f"add table {table}", f"delete table {table}", f"add table {table}"] if is_whole else []
     return "".join(f"{line}\n" for line in (*before, *steps(change, table)))

@@ -1,1 +1,1 @@
-"""What two services must agree on: where one writes a question and the other its answer, and rules that both apply."""
+"""Contracts between components: the annotations, Secrets and ConfigMaps they communicate through, and shared rules."""

@@ -18,7 +18,7 @@ USAGE = "usage-bootstrap-"
 
 @dataclass(frozen=True, slots=True)
 class BootstrapToken:
-    """The contents of one Secret. `expires` is None for a token that never expires; `repr` never shows `secret`."""
+    """A parsed bootstrap token Secret. `expires` is None if it never expires; `repr` hides `secret`."""
 
     identifier: str
     secret: str = field(repr=False)
@@ -32,7 +32,9 @@ class BootstrapToken:
 
 
 def read(data: Mapping[str, str] | None) -> BootstrapToken:
-    """From the data of the Secret. What is absent or not UTF-8 is empty; an unreadable expiration has passed."""
+    """Parses a bootstrap token from Secret data. Missing or non-UTF-8 values are empty; an invalid expiration counts as
+    expired.
+    """
     values = {key: _text(value) for key, value in (data or {}).items()}
     expiration, groups = values.get("expiration", ""), values.get("auth-extra-groups", "").split(",")
     return BootstrapToken(

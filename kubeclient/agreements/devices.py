@@ -91,7 +91,7 @@ class DeviceRequest(Struct, frozen=True):
 
     @property
     def choices(self) -> Sequence[tuple[str, DeviceSubRequest]]:
-        """What may fulfil the request, best first, with the name that the result shows."""
+        """The alternatives that can satisfy the request, best first, each with its name in the allocation result."""
         if self.exactly is not None:
             return [(self.name, self.exactly)]
         return [(f"{self.name}/{choice.name}", choice) for choice in self.firstAvailable]

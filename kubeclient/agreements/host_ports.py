@@ -1,8 +1,7 @@
-"""Whether a port of a node is free: how the controller for load balancers asks a kubelet, and how the kubelet answers.
+"""The Node annotations through which the load balancer controller asks a kubelet whether a host port is free.
 
-The Node has an annotation `port.skiff.dev/tcp-80` for each port that a Service of type LoadBalancer wants to have
-there. The controller writes the question into it, and the kubelet replaces the question by its answer. The answer stays
-until no Service wants the port any more.
+There is an annotation such as `port.skiff.dev/tcp-80` for each port that a LoadBalancer Service needs. The controller
+writes a request and the kubelet replaces it with its response, which stays until no Service needs the port.
 """
 
 import re
@@ -25,7 +24,7 @@ def annotation(port: Port) -> str:
 
 
 def notes(annotations: Mapping[str, str]) -> dict[Port, str]:
-    """Questions and answers on a Node. Other annotations are left out."""
+    """Returns the port check requests and responses among a Node's annotations, by port."""
     found = {}
     for key, text in annotations.items():
         if key.startswith(PREFIX) and (name := _NAME.fullmatch(key.removeprefix(PREFIX))):
@@ -34,11 +33,11 @@ def notes(annotations: Mapping[str, str]) -> dict[Port, str]:
 
 
 def answer(holder: str) -> str:
-    """`holder` is the program that uses the port; "" if none does."""
+    """Formats the kubelet's response to a port check. `holder` is the process using the port, or "" if it is free."""
     text = _USED + holder
     return (text if len(text) <= MAX_ANSWER else f"{text[: MAX_ANSWER - 1]}…") if holder else FREE
 
 
 def holder(note: str) -> str:
-    """The program that uses the port; "" if none does, or if the note is a question."""
+    """Returns the process named in a port check annotation; "" if the port is free or the check is pending."""
     return note.removeprefix(_USED) if note.startswith(_USED) else ""

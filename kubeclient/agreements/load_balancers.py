@@ -1,4 +1,4 @@
-"""What `skiff`, the controller for load balancers and the nodes' proxies agree on."""
+"""The load balancer class, annotation and IP pool shared by `skiff`, the load balancer controller and kube-proxy."""
 
 from collections import Counter
 from collections.abc import Iterator, Sequence
@@ -32,7 +32,7 @@ class Pool:
                 yield from (str(first + more) for more in range(int(last) - int(first) + 1))
 
     def find(self, address: str) -> str:
-        """The address as the pool writes it; "" if it has none such."""
+        """Returns an IP in canonical form if it is in the pool, otherwise ""."""
         try:
             found = ip_address(address)
         except ValueError:

@@ -1,7 +1,7 @@
-"""The annotations of ingress-nginx as fields of routes, for those who serve them and who translate them. Pure.
+"""Translates ingress-nginx annotations into route fields, for serving and for migration, without side effects.
 
-A wrong value gets a complaint, and the rest is served. If it was to keep requests away, all get status 503 until it is
-right: an application that was protected must not become public when it moves to another cluster.
+An invalid value is reported and the rest is served. If the annotation restricts access, all requests get 503 until it
+is fixed: a protected application must not become public when it moves to another cluster.
 """
 
 import base64
@@ -68,7 +68,7 @@ class Canary:
     total: int
 
     def beside(self, new: RouteRule, present: Iterable[RouteRule]) -> Iterator[RouteRule]:
-        """All rules of a host; those for the same path share their requests with the new one's backend."""
+        """Yields a host's rules, splitting the traffic of rules on the canary's path with the canary backend."""
         for main in present:
             if (main.path, main.kind, main.headers) == (new.path, new.kind, ()) and main.shares:
                 for match, is_new in self.conditions:
@@ -86,9 +86,10 @@ def server_aliases(given: Data) -> list[str]:
 
 
 class Annotations:
-    """What those of the Ingress `key` ask for. If it `is_nginx`, of that class, http is redirected by default.
+    """The parsed ingress-nginx annotations of the Ingress `key`.
 
-    `secret`: the data of a Secret by its key, {} if there is none. `hosts`: those of all Ingresses.
+    With `is_nginx` (class nginx), HTTP redirects to HTTPS by default. `secret` returns a Secret's data by key, or {}.
+    `hosts` are the hostnames of all Ingresses.
     """
 
     def __init__(self, key: str, given: Data, is_nginx: bool, secret: Callable[[str], Data], hosts: set[str]) -> None:

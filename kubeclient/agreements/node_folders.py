@@ -1,8 +1,8 @@
-"""Volumes that are folders of a node: how the provisioner requests one from a kubelet, and how the kubelet answers.
+"""The Node annotations through which the provisioner asks a kubelet to create or delete a volume's directory.
 
-While a volume is being made or removed, its Node has an annotation `volume.skiff.dev/VOLUME`. The provisioner writes
-its request there, and the kubelet replaces it by the result. The request therefore survives restarts of both, and a
-node that is down finds it when it returns. Nobody sends a path to a node: the kubelet chooses the folder.
+The provisioner writes its request to `volume.skiff.dev/VOLUME`, and the kubelet replaces it with the result. A request
+therefore survives restarts of both, and node downtime. No path is ever sent to a node: the kubelet chooses the
+directory.
 """
 
 import re
@@ -35,7 +35,9 @@ VOLUME_NAME = re.compile(r"pvc-[0-9a-z]([-0-9a-z]{0,57}[0-9a-z])?")
 
 
 def notes(annotations: Mapping[str, str]) -> dict[str, str]:
-    """Requests and answers on a Node, by the volume's name. Names that the provisioner never uses are left out."""
+    """Returns the provisioning requests and responses among a Node's annotations, by volume name. Ignores names that
+    the provisioner never generates.
+    """
     found = {key.removeprefix(PREFIX): text for key, text in annotations.items() if key.startswith(PREFIX)}
     return {name: text for name, text in found.items() if VOLUME_NAME.fullmatch(name)}
 
@@ -49,12 +51,12 @@ def failed(reason: str) -> str:
 
 
 def place(note: str) -> str:
-    """The path of the folder; "" if the note is not an answer, or if no volume may have this path."""
+    """Returns the volume directory in a kubelet's response; "" for any other annotation value or an unsafe path."""
     path = note.removeprefix(_MADE)
     fine = note.startswith(_MADE) and path.startswith("/") and ".." not in PurePosixPath(path).parts
     return path if fine else ""
 
 
 def failure(note: str) -> str:
-    """Why the folder could not be made; "" if the note reports no failure."""
+    """Returns the provisioning error in a kubelet's response, or ""."""
     return note.removeprefix(_FAILED) if note.startswith(_FAILED) else ""

@@ -39,10 +39,10 @@ _KEY = "routes"
 
 
 class BackendTls(Struct, frozen=True, omit_defaults=True, order=True):
-    """The proxy asks the application for `host` with TLS, and checks its certificate for it, or for one of `names`:
-    DNS names and URIs.
+    """TLS settings for connections from the proxy to a backend.
 
-    Without `authorities` (PEM) those that the node trusts count.
+    `host` is the SNI. The certificate must match it, or one of `names` (DNS names and URIs). `authorities` is a PEM CA
+    bundle; if empty, the node's trust store is used.
     """
 
     host: str
@@ -77,14 +77,16 @@ class ValueMatch(Struct, frozen=True, omit_defaults=True):
 
 
 class PathChange(Struct, frozen=True, omit_defaults=True):
-    """`full`: the new path; `prefix`: replaces the prefix that matched; `regex`: may use its groups, `\\1`."""
+    """A path rewrite. `kind` is `full` (the whole path), `prefix` (the matched prefix) or `regex` (`value` may refer to
+    capture groups by backslash and number).
+    """
 
     kind: str
     value: str
 
 
 class Redirect(Struct, frozen=True, omit_defaults=True):
-    """What is empty or 0 stays as the client has asked. A port that is the scheme's own is left out."""
+    """An HTTP redirect. Empty or 0 fields keep the request's value. The scheme's default port is omitted."""
 
     code: int = 302
     scheme: str = ""
@@ -98,7 +100,7 @@ class Redirect(Struct, frozen=True, omit_defaults=True):
 
 
 class HeaderChanges(Struct, frozen=True, omit_defaults=True):
-    """Done in this order."""
+    """HTTP headers to set, add and remove, in that order."""
 
     set: tuple[tuple[str, str], ...] = ()
     add: tuple[tuple[str, str], ...] = ()
@@ -106,7 +108,9 @@ class HeaderChanges(Struct, frozen=True, omit_defaults=True):
 
 
 class Cors(Struct, frozen=True, omit_defaults=True):
-    """`origins` may have `*` in them. `*` alone, also for methods and headers, means whatever the client asks for."""
+    """A route's CORS policy. `origins` may contain wildcards. A lone `*`, also for methods and headers, allows whatever
+    the client requests.
+    """
 
     origins: tuple[str, ...] = ()
     methods: tuple[str, ...] = ()
@@ -117,14 +121,14 @@ class Cors(Struct, frozen=True, omit_defaults=True):
 
 
 class Mirror(Struct, frozen=True, omit_defaults=True):
-    """A copy of each request, or of `share` in 100,000 requests, goes there, too; nobody reads the answers."""
+    """Mirrors `share` of every 100,000 requests to another backend and discards the responses."""
 
     backend: RouteBackend
     share: int = 100_000
 
 
 class Users(Struct, frozen=True):
-    """Each is `NAME:HASH`, for crypt(3)."""
+    """Basic auth credentials as `NAME:HASH` lines, for crypt(3)."""
 
     lines: tuple[str, ...]
     #: All users of a namespace share one CPU budget for password checks.
@@ -140,7 +144,7 @@ def hash_milliseconds(line: str) -> float:
 
 
 class AuthRequest(Struct, frozen=True, omit_defaults=True):
-    """Another application is asked about each request; status 2xx lets it in."""
+    """External authentication: a subrequest to an auth service, whose 2xx response admits the request."""
 
     #: `host` and `path` (with its query) are what the other application gets.
     host: str
@@ -176,7 +180,7 @@ class Admission(Struct, frozen=True, omit_defaults=True):
 
 
 class ErrorPages(Struct, frozen=True, omit_defaults=True):
-    """Answers with these codes are replaced by those of `backend`, which gets the code in a header."""
+    """Custom error pages: `backend` replaces responses with these status codes, and gets the code in a header."""
 
     codes: tuple[int, ...]
     backend: RouteBackend
@@ -196,7 +200,7 @@ class RouteFilters(Struct, frozen=True, omit_defaults=True):
 
 
 class BackendShare(Struct, frozen=True, omit_defaults=True):
-    """Gets `weight` of the requests, compared with the rule's other shares. Its filters come after the rule's."""
+    """A backend with its relative traffic weight within a rule. Its filters run after the rule's."""
 
     backend: RouteBackend
     weight: int = 1
@@ -204,14 +208,14 @@ class BackendShare(Struct, frozen=True, omit_defaults=True):
 
 
 class Retry(Struct, frozen=True, omit_defaults=True):
-    """Requests without an answer are always tried again, at another endpoint if there is one."""
+    """A route's retry policy. Requests without a response are always retried, on another endpoint if possible."""
 
     codes: tuple[int, ...] = ()
     attempts: int = 0
 
 
 class RouteRule(Struct, frozen=True, omit_defaults=True):
-    """Serves the requests that meet all conditions; empty ones are always met."""
+    """A routing rule for requests that match all its conditions; empty conditions always match."""
 
     path: str = ""
     #: `prefix` (whole elements of a path), `exact`, `regex` (matches the whole path), or `start` (a regular expression
@@ -242,9 +246,9 @@ class RouteRule(Struct, frozen=True, omit_defaults=True):
 
 
 class Site(Struct, frozen=True, omit_defaults=True):
-    """`host`: a name, `*.DOMAIN` for all names below it, or "" for all.
+    """The routing rules for a hostname: an exact name, `*.DOMAIN`, or "" for all hosts.
 
-    The rules are in order: the first that matches serves the request. If none does, a less specific site may.
+    The first matching rule wins. If none matches, a less specific virtual host may serve the request.
     """
 
     host: str
@@ -254,14 +258,16 @@ class Site(Struct, frozen=True, omit_defaults=True):
 
 
 class SiteCertificate(Struct, frozen=True, omit_defaults=True):
-    """`pem` has the chain and the key. Without `hosts` it is for the names in the certificate."""
+    """A TLS serving certificate. `pem` holds chain and key. Without `hosts`, it serves the names in the certificate."""
 
     pem: str
     hosts: tuple[str, ...] = ()
 
 
 class ClientCheck(Struct, frozen=True, omit_defaults=True):
-    """Clients need a certificate of these authorities (PEM). If not `required`, others come in, too."""
+    """Client certificate validation (mTLS) against a PEM CA bundle. Unless `required`, unverified clients are admitted
+    too.
+    """
 
     authorities: str
     required: bool = True
@@ -298,17 +304,17 @@ class RoutesDocument(Struct, frozen=True, omit_defaults=True):
 
 
 def size(part: RoutesDocument | RouteRule | SiteCertificate) -> int:
-    """Bytes of JSON."""
+    """Returns the size of the JSON encoding in bytes."""
     return len(msgspec.json.encode(part))
 
 
 def pack(document: RoutesDocument) -> dict[str, str]:
-    """The data of the Secret."""
+    """Encodes a route document as Secret data."""
     return {_KEY: base64.b64encode(msgspec.json.encode(document)).decode()}
 
 
 def unpack(data: Mapping[str, str]) -> RoutesDocument:
-    """Raises ValueError if it is no such document."""
+    """Decodes a route document from Secret data. Raises ValueError if it is malformed."""
     try:
         return msgspec.json.decode(base64.b64decode(data.get(_KEY, ""), validate=True), type=RoutesDocument)
     except msgspec.MsgspecError as error:

@@ -79,7 +79,7 @@ class Claim(Struct, frozen=True):
 
     @property
     def class_name(self) -> str:
-        """The annotation, which is older than the field, takes precedence."""
+        """The PVC's StorageClass name. The legacy annotation takes precedence over the field."""
         return self.metadata.annotations.get(BETA_CLASS, self.spec.storageClassName or "")
 
     @property
@@ -88,7 +88,7 @@ class Claim(Struct, frozen=True):
 
     @property
     def attributes_classes(self) -> frozenset[str]:
-        """The classes that the claim requests, has, or is changing to."""
+        """The VolumeAttributesClasses that the PVC requests, has, or is changing to."""
         names = {self.spec.volumeAttributesClassName, self.status.currentVolumeAttributesClassName}
         if self.status.modifyVolumeStatus is not None:
             names.add(self.status.modifyVolumeStatus.targetVolumeAttributesClassName)
@@ -227,12 +227,12 @@ class StorageCapacity(Struct, frozen=True):
 
     @property
     def free(self) -> int:
-        """In bytes."""
+        """The available capacity in bytes."""
         return storage({"storage": self.capacity or 0})
 
     @property
     def largest_volume(self) -> int:
-        """In bytes."""
+        """The maximum volume size in bytes, or -1 if unknown."""
         limit = self.maximumVolumeSize if self.maximumVolumeSize is not None else self.capacity
         return storage({"storage": limit}) if limit is not None else -1
 

@@ -13,6 +13,7 @@ def millis(amount: Amount) -> int:
 
 
 def whole(amount: Amount) -> int:
+    """Returns a quantity as an integer, rounded up and capped at int64."""
     return min(Quantity.parse(amount).value(), MOST)
 
 

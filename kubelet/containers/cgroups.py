@@ -19,7 +19,7 @@ from kubelet.pod import Pod
 
 log = logging.getLogger(__name__)
 
-#: Controllers for which the runtime may have created a folder for the pod; all of them must be removed.
+#: Controllers for which the runtime may have created a directory for the pod; all of them must be removed.
 V1_CONTROLLERS = (
     *("cpu", "cpuacct", "cpuset", "memory", "pids", "blkio", "devices", "freezer", "hugetlb", "systemd"),
     *("net_cls", "net_prio", "perf_event", "rdma", "misc", "unified"),
@@ -33,9 +33,9 @@ def pod_cgroup_path(pod: Pod, root: str = "kubepods") -> str:
 
 
 def cgroup_writes(version: int, limits: PodCgroup) -> list[tuple[str, str, str]]:
-    """(controller, file, value) in the order they must be written."""
+    """Returns the (controller, file, value) writes that apply the limits, in the required order."""
     if version == 1:
-        found: list[tuple[str, str, object]] = [
+        writes: list[tuple[str, str, object]] = [
             ("cpu", "cpu.shares", limits.shares),
             ("cpu", "cpu.cfs_period_us", None if limits.quota is None else PERIOD),
             ("cpu", "cpu.cfs_quota_us", limits.quota),
@@ -43,17 +43,19 @@ def cgroup_writes(version: int, limits: PodCgroup) -> list[tuple[str, str, str]]
             ("pids", "pids.max", limits.pids),
         ]
     else:
-        found = [
+        writes = [
             ("", "cpu.weight", 1 + (limits.shares - 2) * 9999 // 262142),
             ("", "cpu.max", None if limits.quota is None else f"{limits.quota} {PERIOD}"),
             ("", "memory.max", limits.memory),
             ("", "pids.max", limits.pids),
         ]
-    return [(controller, file, str(value)) for controller, file, value in found if value is not None]
+    return [(controller, file, str(value)) for controller, file, value in writes if value is not None]
 
 
 @dataclass(frozen=True, slots=True)
 class CgroupTree:
+    """Creates, reads and removes pod and QoS cgroups."""
+
     mount: Path = Path("/sys/fs/cgroup")
     #: What burstable pods request, by path.
     requested: dict[str, int] = field(default_factory=dict, repr=False)
@@ -64,11 +66,11 @@ class CgroupTree:
         return 2 if (self.mount / "cgroup.controllers").exists() else 1
 
     def folder(self, controller: str, path: str) -> Path:
-        """Where a cgroup has the files of this controller: in version 2, all are in one folder."""
+        """Returns a cgroup's directory for a controller. In cgroup v2, all controllers share one."""
         return self.mount / ("" if self.version == 2 else controller) / path.strip("/")
 
     def shares(self, path: str) -> int:
-        """A cgroup's part of the CPU, in the unit of version 1; 0 if it has ended."""
+        """Returns a cgroup's CPU weight as v1 cpu.shares; 0 if the cgroup is gone."""
         if self.version == 1:
             return read_number(self.folder("cpu", path) / "cpu.shares")
         weight = read_number(self.folder("cpu", path) / "cpu.weight")
@@ -81,8 +83,9 @@ class CgroupTree:
         return [(name, self.mount / name / relative) for name in V1_CONTROLLERS if (self.mount / name).is_dir()]
 
     def ensure(self, path: str, limits: PodCgroup) -> None:
-        """Creates the cgroup in each hierarchy. If the kernel refuses a limit, that is only logged. All limits stay as
-        they are if the pod uses more memory than it may have from now on: the kernel would kill it.
+        """Creates the cgroup in each hierarchy and applies the limits. A limit that the kernel rejects is only logged.
+
+        Nothing changes if memory usage exceeds the new limit, since the pod would be OOM-killed.
         """
         used = self.memory_bytes(path)
         if limits.memory is not None and used > limits.memory:
@@ -96,8 +99,10 @@ class CgroupTree:
         self._weigh_class(path, limits.shares)
 
     def _weigh_class(self, path: str, shares: int = 0) -> None:
-        """Burstable pods together get what they request, whatever those without requests do. With the kernel's default,
-        each class would get half. `path` is that of a pod that has changed, or ended if it has no `shares`.
+        """Updates the CPU shares of the QoS cgroup above the pod cgroup `path`; `shares` is 0 for a removed pod.
+
+        Burstable pods together get their requests, whatever BestEffort pods do. By the kernel's default, each class
+        would get half.
         """
         parent = path.rpartition("/")[0]
         if not parent.endswith(("/burstable", "/besteffort")):
@@ -114,29 +119,32 @@ class CgroupTree:
                 self._write(self.mount / controller / parent.strip("/") / name, value)
 
     def recall(self, root: str) -> None:
-        """What pods request that are older than this process. Otherwise they would share the part of one of them."""
+        """Loads the CPU shares of existing Burstable pods after a kubelet restart.
+
+        Otherwise their QoS cgroup would get the shares of just one pod.
+        """
         for path in self.pods(root).values():
             if "/burstable/" in path and (shares := self.shares(path)):
                 self.requested[path] = shares
 
     def _make(self, controller: str, directory: Path) -> None:
         missing = [d for d in (directory, *directory.parents) if not d.exists()]
-        for folder in reversed(missing):
+        for cgroup_dir in reversed(missing):
             try:
-                folder.mkdir()
+                cgroup_dir.mkdir()
             except FileExistsError:
                 continue
             except OSError as error:
-                log.warning("cannot create cgroup %s: %s", folder, error.strerror)
+                log.warning("cannot create cgroup %s: %s", cgroup_dir, error.strerror)
                 return
             if controller == "cpuset":
                 for name in ("cpuset.cpus", "cpuset.mems"):
                     with contextlib.suppress(OSError):
-                        (folder / name).write_text((folder.parent / name).read_text())
+                        (cgroup_dir / name).write_text((cgroup_dir.parent / name).read_text())
             if self.version == 2:
                 with contextlib.suppress(OSError):
-                    available = (folder.parent / "cgroup.controllers").read_text().split()
-                    (folder.parent / "cgroup.subtree_control").write_text(" ".join(f"+{c}" for c in available))
+                    available = (cgroup_dir.parent / "cgroup.controllers").read_text().split()
+                    (cgroup_dir.parent / "cgroup.subtree_control").write_text(" ".join(f"+{c}" for c in available))
 
     @staticmethod
     def _write(file: Path, value: str) -> None:
@@ -146,20 +154,23 @@ class CgroupTree:
             log.debug("cannot write %s to %s: %s", value, file, error.strerror)
 
     def remove(self, path: str, *, kill: bool = False) -> None:
-        """One with processes stays. `kill` ends them, for the next call: the runtime may have lost track of some."""
+        """Removes a cgroup and its children, unless they contain processes.
+
+        `kill` kills these so that the next call succeeds: the runtime may have lost track of some.
+        """
         for _, directory in self._directories(path):
-            for folder, _, _ in os.walk(directory, topdown=False):
+            for cgroup_dir, _, _ in os.walk(directory, topdown=False):
                 with contextlib.suppress(OSError):
-                    os.rmdir(folder)
+                    os.rmdir(cgroup_dir)
                 with contextlib.suppress(OSError):
-                    listed = Path(folder, "cgroup.procs").read_text().split() if kill else ()
+                    listed = Path(cgroup_dir, "cgroup.procs").read_text().split() if kill else ()
                     for pid in filter(None, map(int, listed)):  # 0 stands for those in other namespaces
                         os.kill(pid, signal.SIGKILL)
         if path in self.requested:
             self._weigh_class(path)
 
     def pods(self, root: str = "kubepods") -> dict[str, str]:
-        """uid -> path of all existing pod cgroups, for the clean-up after a restart."""
+        """Returns the paths of all existing pod cgroups by pod UID, for cleanup after a restart."""
         found: dict[str, str] = {}
         for middle in ("", "/burstable", "/besteffort"):
             for _, directory in self._directories(f"/{root}{middle}"):
@@ -167,7 +178,7 @@ class CgroupTree:
         return found
 
     def cpu_seconds(self, path: str) -> float:
-        """The CPU time used by a cgroup and those below it."""
+        """Returns the CPU time used by a cgroup and those below it."""
         if self.version == 2:
             return read_pairs(self.folder("cpu", path) / "cpu.stat").get("usage_usec", 0) / 1e6
         return read_number(self.folder("cpuacct", path) / "cpuacct.usage") / 1e9
@@ -177,22 +188,22 @@ class CgroupTree:
         return read_number(self.folder("memory", path) / name)
 
     def working_set(self, path: str) -> int | None:
-        """The memory without what the kernel can take back at once: files that were not read lately."""
+        """Returns the working set in bytes (usage minus inactive page cache); None if the cgroup is gone."""
         name = "inactive_file" if self.version == 2 else "total_inactive_file"
         used, fields = self.memory_bytes(path), read_pairs(self.folder("memory", path) / "memory.stat")
         return max(0, used - fields.get(name, 0)) if fields else None
 
     def limits_swap(self, path: str) -> bool:
-        """Only cgroups of version 2 have this file, and only if the kernel counts swap."""
+        """Returns whether swap can be limited, which needs cgroup v2 and swap accounting."""
         return (self.mount / path.strip("/") / "memory.swap.max").exists()
 
     def processes(self, path: str) -> int:
-        """The number of processes and threads in a cgroup and those below it."""
+        """Returns the number of processes and threads in a cgroup and those below it."""
         return read_number(self.folder("pids", path) / "pids.current")
 
 
 def read_lines(file: Path) -> list[str]:
-    """Empty if the file is gone, with its process or cgroup."""
+    """Returns the lines of a cgroup or /proc file; empty if the file is gone."""
     return text_of(file).splitlines()
 
 
@@ -202,6 +213,6 @@ def read_pairs(file: Path) -> dict[str, int]:
 
 
 def read_number(file: Path) -> int:
-    """0 if the file is gone, or says that there is no limit: `max` or -1."""
+    """Returns the integer in a cgroup file; 0 if the file is gone or means unlimited (`max` or -1)."""
     text = text_of(file)
     return int(text) if text.isdigit() else 0

@@ -164,5 +164,8 @@ def recover_pod(labels: Mapping[str, str], annotations: Mapping[str, str]) -> Po
 
 
 def container_hash(container: Container) -> str:
-    """A change of it restarts the container. In a running pod only the image can change, so only that is in it."""
+    """Returns the spec hash whose change restarts a container.
+
+    It covers only name and image, as only the image of a running pod can change.
+    """
     return hashlib.sha256(f"{container.name}\0{container.image}".encode()).hexdigest()[:8]

@@ -1,4 +1,4 @@
-"""What the kernel has counted for a cgroup and for a pod's network. Everything here blocks on small files."""
+"""Reads cgroup and pod network statistics from the kernel. All functions block on small files."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -22,7 +22,7 @@ class DiskCounts:
 
 @dataclass(frozen=True, slots=True)
 class LinkCounts:
-    """What one network interface received, or what it sent."""
+    """Receive or transmit counters of a network interface."""
 
     bytes: int
     packets: int
@@ -36,7 +36,7 @@ Links = Mapping[str, tuple[LinkCounts, LinkCounts]]
 
 @dataclass(frozen=True, slots=True)
 class Counters:
-    """The numbers of one cgroup. What the kernel does not count is 0."""
+    """CPU, memory and disk I/O statistics of a cgroup. Unavailable values are 0."""
 
     #: Intervals in which a CPU limit applied, and those in which it was reached.
     periods: int = 0
@@ -56,7 +56,7 @@ class Counters:
 
 
 def read_counters(cgroups: CgroupTree, path: str, sys: Path = Path("/sys")) -> Counters:
-    """`path` is the cgroup's, as `pod_cgroup_path` gives it."""
+    """Reads the statistics of the cgroup at `path`, as returned by `pod_cgroup_path`."""
     return _second(cgroups, path, sys) if cgroups.version == 2 else _first(cgroups, path, sys)
 
 
@@ -89,11 +89,11 @@ def _first(cgroups: CgroupTree, path: str, sys: Path) -> Counters:
 
 def _second(cgroups: CgroupTree, path: str, sys: Path) -> Counters:
     """cgroups of version 2."""
-    folder = cgroups.folder("", path)
-    times, used = read_pairs(folder / "cpu.stat"), read_pairs(folder / "memory.stat")
-    quota, _, period = next(iter(read_lines(folder / "cpu.max")), "max 100000").partition(" ")
+    directory = cgroups.folder("", path)
+    times, used = read_pairs(directory / "cpu.stat"), read_pairs(directory / "memory.stat")
+    quota, _, period = next(iter(read_lines(directory / "cpu.max")), "max 100000").partition(" ")
     disks = {}
-    for line in read_lines(folder / "io.stat"):
+    for line in read_lines(directory / "io.stat"):
         words = [word.partition("=") for word in line.split()]
         numbers = [name for name, sign, _ in words if not sign]
         counts = {name: count for name, sign, count in words if sign}
@@ -107,16 +107,16 @@ def _second(cgroups: CgroupTree, path: str, sys: Path) -> Counters:
         period=int(period),
         quota=int(quota) if quota.isdigit() else 0,
         shares=cgroups.shares(path),
-        memory_limit=read_number(folder / "memory.max"),
+        memory_limit=read_number(directory / "memory.max"),
         cache=used.get("file", 0),
-        swap=read_number(folder / "memory.swap.current"),
-        out_of_memory=read_pairs(folder / "memory.events").get("oom_kill", 0),
+        swap=read_number(directory / "memory.swap.current"),
+        out_of_memory=read_pairs(directory / "memory.events").get("oom_kill", 0),
         disks=_named(disks, sys),
     )
 
 
 def read_links(process: int, proc: Path = Path("/proc")) -> Links:
-    """The network of a process; empty if it has ended."""
+    """Returns (received, transmitted) counters by interface in a PID's network namespace; empty if it has exited."""
     found = {}
     for line in read_lines(proc / str(process) / "net" / "dev")[2:]:
         name, _, rest = line.partition(":")
@@ -127,7 +127,7 @@ def read_links(process: int, proc: Path = Path("/proc")) -> Links:
 
 
 def first_process(cgroups: CgroupTree, path: str) -> int:
-    """A process in the cgroup; 0 if there is none."""
+    """Returns the PID of a process in the cgroup; 0 if there is none."""
     return int(next(iter(read_lines(cgroups.folder("memory", path) / "cgroup.procs")), "0"))
 
 

@@ -33,19 +33,23 @@ def parse_resolv_conf(text: str) -> Resolver:
 
 
 def pod_resolver(pod: Pod, cluster_dns: tuple[str, ...], domain: str, host: Resolver) -> Resolver:
-    """`cluster_dns`: the cluster's servers, and `domain` its domain. `host`: what the node itself uses."""
+    """Returns a pod's DNS configuration according to its dnsPolicy and dnsConfig.
+
+    `cluster_dns` and `domain` are the cluster's nameservers and domain; `host` is the node's own configuration.
+    """
     policy = pod.spec.dnsPolicy
     if policy == "ClusterFirst" and pod.spec.hostNetwork:
         policy = "Default"
     if policy in ("ClusterFirst", "ClusterFirstWithHostNet") and cluster_dns:
-        own = (f"{pod.metadata.namespace}.svc.{domain}", f"svc.{domain}", domain) if domain else ()
-        base = Resolver(cluster_dns, _unique((*own, *host.searches)), ("ndots:5",))
+        cluster_searches = (f"{pod.metadata.namespace}.svc.{domain}", f"svc.{domain}", domain) if domain else ()
+        base = Resolver(cluster_dns, _unique((*cluster_searches, *host.searches)), ("ndots:5",))
     elif policy == "None":
         base = Resolver()
     else:
-        # A pod cannot reach resolvers on the host's loopback, such as systemd-resolved. The cluster's server asks them.
-        is_far = pod.spec.hostNetwork or any(not one.startswith("127.") and one != "::1" for one in host.servers)
-        base = host if is_far or not cluster_dns else replace(host, servers=cluster_dns)
+        # A pod cannot reach resolvers on the host's loopback, such as systemd-resolved. The cluster's server queries
+        # them.
+        is_reachable = pod.spec.hostNetwork or any(not one.startswith("127.") and one != "::1" for one in host.servers)
+        base = host if is_reachable or not cluster_dns else replace(host, servers=cluster_dns)
     config = pod.spec.dnsConfig
     if config is not None:
         extra = [f"{one.name}:{one.value}" if one.value else one.name for one in config.options or ()]
@@ -66,7 +70,7 @@ def _unique(items: Sequence[str]) -> tuple[str, ...]:
 
 
 def host_name_and_domain(pod: Pod, cluster_domain: str) -> tuple[str, str]:
-    """(hostname, domain); the domain is empty if the pod has no subdomain. Raises ConfigError."""
+    """Returns a pod's (hostname, domain); the domain is empty without a subdomain. Raises ConfigError."""
     spec = pod.spec
     if spec.hostnameOverride is not None:
         return spec.hostnameOverride, ""

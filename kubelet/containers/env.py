@@ -20,6 +20,7 @@ _SUBSCRIPT = re.compile(r"^(metadata\.(?:annotations|labels))\['(.+)'\]$")
 
 
 def field_value(pod: Pod, ref: FieldRef, node: NodeFacts, pod_ips: tuple[str, ...]) -> str:
+    """Resolves a downward API fieldRef. Raises ConfigError."""
     path, meta = ref.fieldPath, pod.metadata
     tables = {"metadata.labels": meta.labels or {}, "metadata.annotations": meta.annotations or {}}
     if subscript := _SUBSCRIPT.match(path):
@@ -59,6 +60,7 @@ def _default_limit(pod: Pod, resource: str, node: NodeFacts) -> Amount | None:
 
 
 def resource_value(pod: Pod, container: Container, ref: ResourceFieldRef, node: NodeFacts) -> str:
+    """Resolves a downward API resourceFieldRef. Raises ConfigError."""
     target = pod.container(ref.containerName) if ref.containerName else container
     if target is None:
         raise ConfigError(f"container {ref.containerName} not found")
@@ -95,11 +97,11 @@ def expand(text: str, values: Mapping[str, str], *, strict: bool = False) -> str
 
 
 class EnvFileError(ValueError):
-    """The text names the first line that cannot be read."""
+    """An env file has a syntax error. The message names the first invalid line."""
 
 
 def read_variable(text: str, name: str) -> str:
-    """The value that the file gives to `name`; "" if it gives none.
+    """Returns the value that the file gives to `name`; "" if it gives none.
 
     Lines have the form NAME='value'. A value is taken literally and may have several lines. With a blank after the
     equals sign the value is empty, as in a shell. Nothing after the variable is read. Raises EnvFileError.
@@ -191,7 +193,10 @@ def _from_file(ref: FileKeyRef, objects: ConfigObjects) -> str | None:
 
 
 def service_environment(services: Sequence[Service], namespace: str, links: bool) -> dict[str, str]:
-    """The variables of the namespace's Services if `links`; those of default/kubernetes always."""
+    """Returns the Service environment variables, such as NAME_SERVICE_HOST.
+
+    default/kubernetes is always included; the namespace's Services only if `links` (enableServiceLinks) is set.
+    """
     chosen: dict[str, Service] = {}
     for service in services:
         meta = service.metadata
@@ -223,7 +228,7 @@ def _one_service(service: Service) -> dict[str, str]:
 
 
 def named_objects(pod: Pod, container: Container) -> set[ObjectKey]:
-    """The ConfigMaps and Secrets that the container's environment refers to."""
+    """Returns the ConfigMaps and Secrets that the container's environment refers to."""
     origins = [variable.valueFrom for variable in container.env or () if variable.valueFrom is not None]
     maps = [*(source.configMapRef for source in container.envFrom or ()), *(one.configMapKeyRef for one in origins)]
     secrets = [*(source.secretRef for source in container.envFrom or ()), *(one.secretKeyRef for one in origins)]

@@ -12,6 +12,8 @@ class ConfigError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class NodeFacts:
+    """The node properties that container configuration depends on."""
+
     name: str
     ips: tuple[str, ...] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
@@ -25,7 +27,7 @@ class NodeFacts:
     cgroup_version: int = 1
     #: What containers may use of the node's swap; None if the kernel cannot limit that.
     swap_bytes: int | None = None
-    #: The folder with the node's own seccomp profiles.
+    #: The directory with the node's own seccomp profiles.
     seccomp_root: str = "/var/lib/kubelet/seccomp"
     #: Whether containers without a seccomp profile get RuntimeDefault instead of Unconfined.
     seccomp_default: bool = False
@@ -46,7 +48,7 @@ class ConfigObjects:
 
 
 def is_recursive_read_only(mount: Mount, supported: bool) -> bool:
-    """Whether all below the mount is read-only, too. Raises ConfigError if the pod needs that and cannot have it."""
+    """Resolves a mount's recursiveReadOnly mode. Raises ConfigError if it is required but not possible."""
     wanted = mount.recursiveReadOnly or "Disabled"
     if wanted == "Disabled":
         return False

@@ -18,18 +18,21 @@ MIN_SHARES = 2
 MAX_SHARES = 262144
 PERIOD = 100_000
 MIN_QUOTA = 1_000
-#: The kernel refuses more.
+#: The kernel rejects more.
 MAX_QUOTA = 2**44 - 1
 SYSTEM_CRITICAL_PRIORITY = 2_000_000_000
 
 
 def qos_class(pod: Pod) -> str:
-    """The class that the apiserver has computed at creation; computed here for static pods."""
+    """Returns the pod's QoS class from its status, or computes it for static pods."""
     return str(pod.status.get("qosClass") or compute_qos(msgspec.to_builtins(pod.spec)))
 
 
 def is_critical(pod: Pod) -> bool:
-    """The node needs this pod: it is admitted even under pressure, never evicted for others, and never swapped."""
+    """Returns whether a pod is static or has system-critical priority.
+
+    Critical pods are admitted even under node pressure, never evicted for others, and never swapped.
+    """
     return pod.is_static or (pod.spec.priority or 0) >= SYSTEM_CRITICAL_PRIORITY
 
 
@@ -51,14 +54,14 @@ def oom_score_adj(pod: Pod, container: Container, node_memory: int) -> int:
     request, *others = (whole(of(one.resources.requests, "memory") or 0) for one in members)
     if container.is_sidecar:  # it does not end before all that it serves
         request = max(request, min(others))
-    if pod.spec.resources is not None and (asked := of(pod.spec.resources.requests, "memory")) is not None:
-        # What the pod as a whole asks for beyond its containers' requests is for each of them (KEP-2837).
-        request += (whole(asked) - whole(str(_together(pod, "requests").get("memory", 0)))) // len(pod.members)
+    if pod.spec.resources is not None and (pod_request := of(pod.spec.resources.requests, "memory")) is not None:
+        # What the pod as a whole requests beyond its containers' requests is for each of them (KEP-2837).
+        request += (whole(pod_request) - whole(str(_together(pod, "requests").get("memory", 0)))) // len(pod.members)
     return min(999, max(3, 1000 - 1000 * request // max(1, node_memory)))
 
 
 def swap_limit(pod: Pod, container: Container, node: NodeFacts) -> int:
-    """The container gets the part of the swap that it requests of the node's memory (KEP-2400)."""
+    """Returns a container's swap limit in bytes, proportional to its memory request (KEP-2400)."""
     tables = container.resources.requests, container.resources.limits
     request, limit = (whole(of(table, "memory") or 0) for table in tables)
     if qos_class(pod) != "Burstable" or is_critical(pod) or request == limit:
@@ -67,7 +70,10 @@ def swap_limit(pod: Pod, container: Container, node: NodeFacts) -> int:
 
 
 def shared_limits(pod: Pod) -> dict[str, Amount]:
-    """A container without a limit of its own gets the pod's (KEP-2837): programs can see it, and use its huge pages."""
+    """Returns the pod-level resource limits (KEP-2837).
+
+    A container without its own limit inherits them, so that its processes can see the limit and use the huge pages.
+    """
     limits = (pod.spec.resources.limits if pod.spec.resources is not None else None) or {}
     return {name: str(amount) for name, amount in limits.items()}
 
@@ -93,19 +99,19 @@ def container_resources(pod: Pod, container: Container, node: NodeFacts) -> cri.
 
 
 def resources_text(container: Container) -> str:
-    """Requests and limits as one comparable text, which is stored with the container."""
+    """Serializes requests and limits to comparable JSON, for a container annotation."""
     tables = (container.resources.requests or {}, container.resources.limits or {})
     return json.dumps([{name: str(amount) for name, amount in sorted(table.items())} for table in tables])
 
 
 def parsed_resources(text: str) -> dict[str, dict[str, str]]:
-    """What `resources_text` has formatted, as in a status."""
+    """Parses the output of `resources_text` into the `resources` field of a container status."""
     requests, limits = json.loads(text)
     return {name: table for name, table in (("limits", limits), ("requests", requests)) if table}
 
 
 def wants_restart(pod: Pod, container: Container, last: ContainerSeen) -> bool:
-    """Whether a resource differs from what it was created with, and its resize policy asks for a restart then."""
+    """Returns whether a resource with resizePolicy RestartContainer has changed since the container was created."""
     policies = container.resizePolicy or ()
     strict = {policy.resourceName for policy in policies if policy.restartPolicy == "RestartContainer"}
     if not strict or not last.resources:
@@ -128,12 +134,12 @@ class PodCgroup:
 
 
 def pods_memory(memory: int, reserved: Mapping[str, str]) -> int:
-    """What all pods of a node may use together, of its `memory`."""
+    """Returns the memory limit for all pods together: the node's `memory` minus the reservation, in bytes."""
     return memory - whole(reserved.get("memory", "0"))
 
 
 def node_cgroup(cpus: int, memory: int, reserved: Mapping[str, str]) -> PodCgroup:
-    """All pods of a node together, beside the other processes: as much as they may request."""
+    """Returns the limits of the kubepods cgroup: node capacity minus reserved resources."""
     shares = cpu_shares(cpus * 1000 - millis(reserved.get("cpu", "0")))
     return PodCgroup(shares, memory=pods_memory(memory, reserved))
 
@@ -144,7 +150,10 @@ def _together(pod: Pod, field: Literal["limits", "requests"]) -> Amounts:
 
 
 def pod_total(pod: Pod, field: Literal["limits", "requests"]) -> Amounts:
-    """What the pod needs as a whole: containers and sidecars together, or the largest init container, plus overhead."""
+    """Returns a pod's effective requests or limits.
+
+    These are the sum of containers and sidecars, or the largest init container, plus overhead.
+    """
     spec, total = pod.spec, _together(pod, field)
     if spec.resources is not None:
         total.update(amounts(getattr(spec.resources, field)))
@@ -155,7 +164,7 @@ def pod_total(pod: Pod, field: Literal["limits", "requests"]) -> Amounts:
 
 
 def pod_cgroup(pod: Pod, pids_limit: int | None = None) -> PodCgroup:
-    """The pod is limited only if it has a limit itself, or if all its containers have one."""
+    """Returns the pod cgroup's settings. A resource is limited only if the pod, or every container, has a limit."""
     spec, limits = pod.spec, pod_total(pod, "limits")
 
     def limit(resource: str) -> Amount | None:

@@ -28,7 +28,7 @@ def run_as_non_root(pod: Pod, container: Container) -> bool:
 
 
 def namespace_options(pod: Pod, target_id: str = "") -> cri.NamespaceOption:
-    """Containers have processes of their own unless the pod shares them or uses the host's."""
+    """Returns the CRI namespace modes. PID namespaces are per container unless the pod shares one or uses hostPID."""
     spec = pod.spec
     options = cri.NamespaceOption(
         network=cri.NODE if spec.hostNetwork else cri.POD,
@@ -128,10 +128,10 @@ def _apparmor_profile(pod: Pod, container: Container) -> Profile | None:
 
 
 def apparmor_complaint(pod: Pod, enabled: bool) -> str:
-    """Why the node cannot apply the pod's profile, "" if it can. `enabled`: whether the kernel has AppArmor."""
-    asked = [_apparmor_profile(pod, container) for container in pod.all_containers()]
-    asked.append(pod.spec.securityContext.appArmorProfile)
-    confined = [profile for profile in asked if profile is not None and profile.type != "Unconfined"]
+    """Returns why the pod's AppArmor profiles cannot be enforced, or "". `enabled`: the kernel has AppArmor."""
+    profiles = [_apparmor_profile(pod, container) for container in pod.all_containers()]
+    profiles.append(pod.spec.securityContext.appArmorProfile)
+    confined = [profile for profile in profiles if profile is not None and profile.type != "Unconfined"]
     if confined and not enabled:
         return "AppArmor is not enabled on the host"
     if any(profile.type == "Localhost" and not (profile.localhostProfile or "").strip() for profile in confined):

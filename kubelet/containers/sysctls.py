@@ -1,7 +1,7 @@
-"""Which kernel parameters a pod may set. Pure.
+"""The allowlist of sysctls that pods may set. Pure.
 
-A parameter is safe if it belongs to the pod's own namespaces and cannot harm other pods. Administrators can allow
-further namespaced ones with --allowed-unsafe-sysctls.
+A sysctl is safe if it is namespaced and cannot harm other pods. Administrators can allow additional namespaced sysctls
+with --allowed-unsafe-sysctls.
 """
 
 import re
@@ -46,7 +46,7 @@ class AllowedSysctls:
     beginnings: Mapping[str, str] = field(default_factory=dict)
 
     def complaint(self, pod: Pod) -> str:
-        """The error for the first parameter that the pod may not set; "" if all are allowed."""
+        """Returns the error message for the pod's first forbidden sysctl; "" if all are allowed."""
         shared = {"Net": pod.spec.hostNetwork, "IPC": pod.spec.hostIPC}
         for sysctl in pod.spec.securityContext.sysctls or ():
             name = normalized(sysctl.name)
@@ -60,19 +60,22 @@ class AllowedSysctls:
 
 
 def allowed_sysctls(kernel: str, unsafe: Sequence[str] = ()) -> AllowedSysctls:
-    """`unsafe` are names, or prefixes that end with `*`. Raises ValueError that names the flag."""
+    """Builds the sysctl allowlist for a kernel version.
+
+    `unsafe` holds additional names, or prefixes ending in `*`. Raises ValueError that names the flag.
+    """
     found = re.match(r"(\d+)\.(\d+)", kernel)
     version = (int(found[1]), int(found[2])) if found else (0, 0)
     names = {name: _namespace(name) for name, since in _SAFE.items() if version >= since}
-    beginnings: dict[str, str] = {}
+    prefixes: dict[str, str] = {}
     for pattern in unsafe:
         if len(pattern) > _MAX_LENGTH or not _PATTERN.fullmatch(pattern):
             raise ValueError(f"--allowed-unsafe-sysctls: {pattern!r} is no kernel parameter, nor the beginning of one")
         name, star, _ = normalized(pattern).partition("*")
         if not _namespace(name):
             raise ValueError(f"--allowed-unsafe-sysctls: {pattern!r} is not known to be namespaced")
-        (beginnings if star else names)[name] = _namespace(name)
-    return AllowedSysctls(names, beginnings)
+        (prefixes if star else names)[name] = _namespace(name)
+    return AllowedSysctls(names, prefixes)
 
 
 def normalized(name: str) -> str:

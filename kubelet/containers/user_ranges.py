@@ -1,4 +1,7 @@
-"""The host's users that a pod with `hostUsers: false` has in place of 0 to 65535 (upstream: pkg/kubelet/userns)."""
+"""Allocates host UID and GID ranges for IDs 0 to 65535 of pods with `hostUsers: false`.
+
+Upstream: pkg/kubelet/userns.
+"""
 
 import secrets
 from pathlib import Path
@@ -7,13 +10,16 @@ from kubelet.containers.facts import ConfigError
 from skiff_pb.cri import runtime_pb2 as cri
 
 LENGTH = 65536
-#: All but those of the host and the last, which the kernel refuses. /etc/subuid and /etc/subgid may give the user
+#: All but those of the host and the last, which the kernel rejects. /etc/subuid and /etc/subgid may give the user
 #: `kubelet` others.
 DEFAULT = (LENGTH, 2**32 - 2 * LENGTH)
 
 
 def own_users(pods: Path, uid: str, etc: Path = Path("/etc")) -> cri.UserNamespace:
-    """The pod's range, which no other pod has. A file in its folder below `pods` keeps it. Raises ConfigError."""
+    """Returns the pod's exclusive ID mapping, allocating it on first use.
+
+    It is persisted in the pod's directory under `pods`. Raises ConfigError.
+    """
     # After a power cut, a file may be empty; its pod has no containers then.
     taken = {file.parent.name: int(text) for file in pods.glob("*/userns") if (text := file.read_text()).isdecimal()}
     if uid not in taken:

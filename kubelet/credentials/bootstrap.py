@@ -20,7 +20,10 @@ CLIENT_RETRY, SERVER_RETRY = 5.0, 30.0
 
 
 async def ensure_identity(settings: KubeletSettings, clock: Clock) -> KubeConfig:
-    """The node's own kubeconfig, made with the bootstrap one if it is missing or too old. Raises KubeConfigError."""
+    """Returns the kubelet's kubeconfig, after TLS bootstrapping if it is missing or expired.
+
+    Raises KubeConfigError.
+    """
     pem = settings.cert_dir / certificate_files.CLIENT
     if settings.bootstrap_kubeconfig is None:
         return KubeConfig.load(settings.kubeconfig)
@@ -61,7 +64,7 @@ async def _until(moment: float, clock: Clock) -> None:
 async def rotate_client(
     settings: KubeletSettings, api: Requests, clock: Clock, rng: Rng, renewed: Callable[[KubeConfig], Awaitable[None]]
 ) -> None:
-    """Runs for ever on nodes that have requested their certificate themselves: renews it before it expires."""
+    """Rotates a bootstrapped client certificate before it expires, until cancelled."""
     pem = settings.cert_dir / certificate_files.CLIENT
 
     async def ask() -> KeyPair:
@@ -84,7 +87,7 @@ async def rotate_client(
 
 
 class ServingCertificate:
-    """For the HTTPS API: the flags' certificate, else one from the cluster's signer, else a self-signed one."""
+    """The kubelet's serving certificate: from the flags, else signed by the cluster, else self-signed."""
 
     def __init__(self, settings: KubeletSettings, clock: Clock) -> None:
         self._settings, self._clock = settings, clock
@@ -103,7 +106,7 @@ class ServingCertificate:
             certificate_files.self_signed(self._settings.hostname, ips, self._clock).write(self.certificate, self.key)
 
     async def rotate(self, api: Requests, rng: Rng, ips: Callable[[], Sequence[str]]) -> None:
-        """Renews for ever if the cluster signs the certificate; the server notices the new files by itself."""
+        """Rotates a cluster-signed serving certificate until cancelled. The server reloads the files by itself."""
         if not self._settings.rotate_server_certificates or self._settings.tls_cert_file is not None:
             return
         path, node, clock = self._settings.cert_dir / certificate_files.SERVER, self._settings.hostname, self._clock

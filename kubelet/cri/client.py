@@ -17,7 +17,7 @@ _RUNTIME = cri.DESCRIPTOR.services_by_name["RuntimeService"]
 _IMAGE = cri.DESCRIPTOR.services_by_name["ImageService"]
 _SHARED = shared.DESCRIPTOR.services_by_name["SharedImages"]
 
-#: Time limit in seconds for calls that should answer at once (upstream's runtimeRequestTimeout).
+#: Time limit in seconds for calls that should respond at once (upstream's runtimeRequestTimeout).
 QUICK = 120.0
 SANDBOX = 240.0
 PULL = 3600.0
@@ -31,7 +31,7 @@ class RuntimeFailure(RpcError):
 
 
 class CriClient:
-    """Both services of CRI; the image service may have an endpoint of its own. Raises RuntimeFailure."""
+    """Both services of CRI; the image service may have an endpoint of its own. Raises `RuntimeFailure`."""
 
     def __init__(self, runtime: Http2Channel, image: Http2Channel | None = None) -> None:
         self._runtime = runtime
@@ -55,7 +55,7 @@ class CriClient:
         return await self._call("Version", cri.VersionRequest(version="0.1.0"), timeout=10)
 
     async def status(self) -> cri.StatusResponse:
-        """Old runtimes tell neither their handlers nor their features."""
+        """Returns the runtime's status. Old runtimes report neither handlers nor features."""
         return await self._call("Status", cri.StatusRequest(), timeout=10)
 
     async def set_pod_cidr(self, cidr: str) -> None:
@@ -87,7 +87,9 @@ class CriClient:
         return list((await self._call("ListPodSandbox", cri.ListPodSandboxRequest(filter=chosen))).items)
 
     async def sandbox_status(self, sandbox_id: str) -> cri.PodSandboxStatusResponse:
-        """With a timestamp, it also contains the statuses of all containers; not every runtime does that."""
+        """Calls PodSandboxStatus. A response with a timestamp includes all container statuses; not all runtimes do
+        that.
+        """
         request = cri.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
         return await self._call("PodSandboxStatus", request)
 
@@ -117,8 +119,8 @@ class CriClient:
         return list((await self._call("ListContainers", cri.ListContainersRequest(filter=chosen))).containers)
 
     async def container_status(self, container_id: str) -> cri.ContainerStatus:
-        answer = await self._call("ContainerStatus", cri.ContainerStatusRequest(container_id=container_id))
-        return answer.status
+        response = await self._call("ContainerStatus", cri.ContainerStatusRequest(container_id=container_id))
+        return response.status
 
     async def exec_sync(self, container_id: str, command: Sequence[str], timeout: float) -> cri.ExecSyncResponse:
         request = cri.ExecSyncRequest(container_id=container_id, cmd=command, timeout=max(0, round(timeout)))
@@ -145,7 +147,7 @@ class CriClient:
         return self._stream(self._runtime, _RUNTIME, "GetContainerEvents", cri.Empty())
 
     def read_image(self, image: str, digest: str, offset: int) -> AsyncGenerator[shared.ReadResponse, None]:
-        """A part of an image that was loaded on this node, as `proto/images/shared.proto` tells."""
+        """Streams a blob of an image that was loaded on this node; see `proto/images/shared.proto`."""
         request = shared.ReadRequest(image=image, digest=digest, offset=offset)
         return self._stream(self._image, _SHARED, "Read", request)
 
@@ -153,15 +155,15 @@ class CriClient:
         self, channel: Http2Channel, service: ServiceDescriptor, method: str, request: Any
     ) -> AsyncGenerator[Any, None]:
         try:
-            async for answer in channel.stream(service, method, request):
-                yield answer
+            async for response in channel.stream(service, method, request):
+                yield response
         except RpcError as error:
             raise RuntimeFailure(error.code, error.message) from error
 
     async def image_status(self, image: str) -> cri.Image | None:
         request = cri.ImageRequest(image=cri.ImageSpec(image=image))
-        answer = await self._call("ImageStatus", request)
-        return answer.image if answer.HasField("image") and answer.image.id else None
+        response = await self._call("ImageStatus", request)
+        return response.image if response.HasField("image") and response.image.id else None
 
     async def pull(self, image: str, auth: cri.AuthConfig | None, sandbox: cri.PodSandboxConfig | None) -> str:
         request = cri.PullImageRequest(image=cri.ImageSpec(image=image), auth=auth, sandbox_config=sandbox)

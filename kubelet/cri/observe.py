@@ -27,16 +27,17 @@ _STATES = {
 
 
 async def observe_pod(runtime: CriClient, uid: str) -> PodSeen:
+    """Queries the runtime for a pod's sandboxes and containers, newest first."""
     sandboxes: list[SandboxSeen] = []
     containers: list[ContainerSeen] = []
     is_complete = True
     for item in await runtime.list_sandboxes(uid):
-        answer = await ignore_missing(runtime.sandbox_status(item.id))
-        if answer is None:
+        response = await ignore_missing(runtime.sandbox_status(item.id))
+        if response is None:
             continue
-        sandboxes.append(_sandbox(answer.status))
-        containers += [_container(status, item.id) for status in answer.containers_statuses]
-        is_complete = is_complete and answer.timestamp != 0
+        sandboxes.append(_sandbox(response.status))
+        containers += [_container(status, item.id) for status in response.containers_statuses]
+        is_complete = is_complete and response.timestamp != 0
     if not (sandboxes and is_complete):
         # The runtime does not tell them with their sandbox, or they have lost theirs.
         listed = await runtime.list_containers(uid)
@@ -49,30 +50,37 @@ async def observe_pod(runtime: CriClient, uid: str) -> PodSeen:
 
 
 def with_lost(seen: PodSeen, status: Obj) -> PodSeen:
-    """Adds containers that only the pod's last `status` knows, e.g. since the runtime lost its records in a power cut.
-    They have ended, so that nothing runs twice under restartPolicy Never, and attempts are counted on.
+    """Adds containers that appear only in the pod's last API `status`, e.g. after a power failure.
+
+    They count as exited, so that nothing runs twice under restartPolicy Never and restart counts continue.
     """
     lost = []
-    for told in [one for key, listed in status.items() if key.lower().endswith("containerstatuses") for one in listed]:
-        state = told["state"]
-        last = state.get("running") or state.get("terminated") or (told.get("lastState") or {}).get("terminated")
-        if last is None or seen.latest(told["name"]) is not None:
+    for container_status in [
+        one for key, listed in status.items() if key.lower().endswith("containerstatuses") for one in listed
+    ]:
+        state = container_status["state"]
+        last = (
+            state.get("running")
+            or state.get("terminated")
+            or (container_status.get("lastState") or {}).get("terminated")
+        )
+        if last is None or seen.latest(container_status["name"]) is not None:
             continue
         began, ended = (timestamps.parse_or(last.get(key), 0.0) for key in ("startedAt", "finishedAt"))
         one = ContainerSeen(
-            id=(last.get("containerID") or told.get("containerID") or "").rpartition("/")[2],
-            name=told["name"],
+            id=(last.get("containerID") or container_status.get("containerID") or "").rpartition("/")[2],
+            name=container_status["name"],
             state=State.EXITED,
             sandbox_id="" if seen.sandbox is not None and began >= int(seen.sandbox.created_at) else "lost",
-            attempt=told["restartCount"],
+            attempt=container_status["restartCount"],
             created_at=began,
             started_at=began,
             finished_at=ended or seen.asked_at,
             exit_code=last.get("exitCode", 137),
             reason=last.get("reason", "ContainerStatusUnknown"),
             message=last.get("message", ""),
-            image=told["image"],
-            image_id=told["imageID"],
+            image=container_status["image"],
+            image_id=container_status["imageID"],
         )
         lost.append(one)
     return replace(seen, containers=(*seen.containers, *lost)) if lost else seen
@@ -125,15 +133,15 @@ def _container(status: cri.ContainerStatus, sandbox_id: str) -> ContainerSeen:
 def _message(status: cri.ContainerStatus) -> str:
     """The container's termination message if it has written one, otherwise the runtime's."""
     host_path = status.annotations.get(labels.MESSAGE_HOST_PATH, "")
-    own = _tail(Path(host_path), MESSAGE_LIMIT) if host_path else ""
+    message = _tail(Path(host_path), MESSAGE_LIMIT) if host_path else ""
     fall_back = status.annotations.get(labels.MESSAGE_POLICY) == "FallbackToLogsOnError"
-    if not own and fall_back and status.exit_code != 0 and status.log_path:
+    if not message and fall_back and status.exit_code != 0 and status.log_path:
         text = _tail(Path(status.log_path), LOG_BYTES)
         # CRI log lines are `time stream tag text`; the tag P marks a partial line, whose rest may be missing.
         lines = [line.split(" ", 3)[2:] for line in text.splitlines() if line.count(" ") >= 3]
-        said = [piece if tag.startswith("P") else f"{piece}\n" for tag, piece in lines[-LOG_MESSAGE_LINES:]]
-        own = "".join(said)[-LOG_MESSAGE_LIMIT:]
-    return ": ".join(filter(None, (status.message, own)))
+        pieces = [piece if tag.startswith("P") else f"{piece}\n" for tag, piece in lines[-LOG_MESSAGE_LINES:]]
+        message = "".join(pieces)[-LOG_MESSAGE_LIMIT:]
+    return ": ".join(filter(None, (status.message, message)))
 
 
 def _tail(path: Path, limit: int) -> str:

@@ -1,4 +1,4 @@
-"""Has drivers prepare the devices of a pod's ResourceClaims before it starts, and give them back after its end."""
+"""Calls DRA drivers to prepare a pod's ResourceClaims before it starts, and to unprepare them after it terminates."""
 
 import asyncio
 import logging
@@ -36,12 +36,12 @@ _PLUGIN = dra.DESCRIPTOR.services_by_name["DRAPlugin"]
 SERVICES = {"v1.DRAPlugin": _PLUGIN, "v1beta1.DRAPlugin": renamed(_PLUGIN, "k8s.io.kubelet.pkg.apis.dra.v1beta1")}
 #: Seconds for a call.
 TIMEOUT = 45.0
-#: So long a driver may be away, for example to be started again.
+#: Seconds for which a driver may be unregistered, e.g. during a restart.
 PATIENCE = 30.0
 
 
 class ClaimError(Exception):
-    """The text is that of the FailedPrepareDynamicResources event."""
+    """A ResourceClaim operation failed. The message is used in the FailedPrepareDynamicResources event."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,7 +51,7 @@ class Driver:
     service: Any
 
     async def call(self, method: str, request: Any) -> Any:
-        """Raises ClaimError."""
+        """Calls a gRPC method of the DRA driver. Raises ClaimError."""
         channel = Http2Channel(f"unix://{self.socket}")
         try:
             return await channel.unary(self.service, method, request, timeout=TIMEOUT)
@@ -62,18 +62,21 @@ class Driver:
 
 
 class DeviceDrivers:
-    """Those on this node. While one is away, its ResourceSlices are deleted, so that no pod comes."""
+    """The DRA drivers registered on this node.
+
+    The ResourceSlices of an absent driver are deleted, so that no pod is scheduled for them.
+    """
 
     def __init__(self, api: Api, node: str, clock: Clock, health_changed: Callable[[], None]) -> None:
         self._api, self._node, self._clock = api, node, clock
         self.health = DeviceHealth(clock, health_changed)
         #: By the socket that registered them, oldest first. During an update, a driver has two.
         self._by_socket: dict[str, Driver] = {}
-        #: When the slices of drivers that are away are deleted. Those of before the kubelet's start are, too ("").
+        #: When the slices of unregistered drivers are deleted. Those of before the kubelet's start are, too ("").
         self._doomed: dict[str, float] = {"": clock.monotonic()}
 
     def arrived(self, socket: str, info: registration.PluginInfo) -> str:
-        """Why the driver cannot be used, "" if it can."""
+        """Registers a DRA driver. Returns an error message, or "" on success."""
         chosen = next((SERVICES[name] for name in info.supported_versions if name in SERVICES), None)
         if chosen is None:
             offered, known = " ".join(info.supported_versions), [*SERVICES]
@@ -93,14 +96,14 @@ class DeviceDrivers:
             self._doomed[driver.name] = self._clock.monotonic() + PATIENCE
 
     def find(self, name: str) -> Driver:
-        """The newest that listens. Raises ClaimError."""
+        """Returns the driver's newest instance that is listening on its socket. Raises ClaimError."""
         known = [driver for driver in self._by_socket.values() if driver.name == name]
         if not known:
             raise ClaimError(f"DRA driver {name} is not registered")
         return next((driver for driver in reversed(known) if server_of(driver.socket)), known[-1])
 
     async def run(self) -> None:
-        """For ever: deletes the slices of drivers that stay away."""
+        """Deletes the ResourceSlices of drivers that stay unregistered, until cancelled."""
         while True:
             now = self._clock.monotonic()
             for name in [name for name, due in self._doomed.items() if due <= now]:
@@ -138,7 +141,10 @@ class PreparedClaim(msgspec.Struct):
 
 
 class Book:
-    """What drivers have prepared for which pods; on disk before they are called, so that a crash loses no device."""
+    """The checkpoint of prepared ResourceClaims and their pods.
+
+    It is written before drivers are called, so that a crash leaks no device.
+    """
 
     def __init__(self, root: Path) -> None:
         self._file, self._turn = root / FILE, threading.Lock()
@@ -152,7 +158,7 @@ class Book:
             log.error("%s is damaged, drivers may keep devices of pods that are gone: %s", self._file, error)
             kept = []
         for entry in kept:
-            entry.is_prepared = False  # drivers may have forgotten it: they are asked again
+            entry.is_prepared = False  # drivers may have forgotten it: they are queried again
             self.entries[entry.namespace, entry.name] = entry
 
     def save(self) -> None:
@@ -161,6 +167,8 @@ class Book:
 
 
 class PodClaims:
+    """Prepares and unprepares the ResourceClaims of this node's pods. Upstream: pkg/kubelet/cm/dra."""
+
     def __init__(self, root: Path, api: Api, drivers: DeviceDrivers) -> None:
         self._root, self._api, self._drivers = root, api, drivers
         #: The uids of claims whose devices are being given back.
@@ -171,7 +179,7 @@ class PodClaims:
         return Book(self._root)
 
     async def prepare(self, pod: Pod) -> None:
-        """Called before the pod's sandbox is created. Raises ClaimError with upstream's message."""
+        """Prepares a pod's ResourceClaims before its sandbox is created. Raises ClaimError with upstream's message."""
         entries, claims = [], f"/apis/resource.k8s.io/v1/namespaces/{pod.metadata.namespace}/resourceclaims"
         statuses = msgspec.convert(pod.status.get("resourceClaimStatuses") or [], list[PodClaimStatus])
         extended = (pod.status.get("extendedResourceClaimStatus") or {}).get("resourceClaimName")
@@ -217,27 +225,27 @@ class PodClaims:
             await asyncio.to_thread(self._book.save)
 
     async def _call(self, driver: str, method: str, claims: list[dra.Claim]) -> Any:
-        answers = (await self._drivers.find(driver).call(method, dra.Claims(claims=claims))).claims
+        responses = (await self._drivers.find(driver).call(method, dra.Claims(claims=claims))).claims
         for claim in claims:
-            if claim.uid not in answers:
+            if claim.uid not in responses:
                 raise ClaimError(f"{method} skipped ResourceClaim {claim.name}")
-            if error := answers[claim.uid].error:
+            if error := responses[claim.uid].error:
                 raise ClaimError(f"{method} failed for ResourceClaim {claim.name}: {error}")
-        return answers
+        return responses
 
     def of(self, pod: Pod, container: Container) -> Iterator[tuple[str, PreparedClaim, list[Prepared]]]:
-        """The claims that the container uses, and its devices of each.
+        """Yields (name in the container status, claim, devices) for each ResourceClaim that a container uses.
 
-        Before them stands the name that the container's status has for it, which is "" for extended resources.
+        The name is "" for extended resources.
         """
-        made = {one["name"]: one.get("resourceClaimName") for one in pod.status.get("resourceClaimStatuses") or ()}
-        used = {one.name: one.resourceClaimName or made.get(one.name) for one in pod.spec.resourceClaims or ()}
+        generated = {one["name"]: one.get("resourceClaimName") for one in pod.status.get("resourceClaimStatuses") or ()}
+        used = {one.name: one.resourceClaimName or generated.get(one.name) for one in pod.spec.resourceClaims or ()}
         for claim in (container.resources.claims if container.resources else None) or ():
             entry = self._book.entries.get((pod.metadata.namespace, used.get(claim.name) or ""))
             if entry is not None:
-                asked = claim.request  # "" means all
-                own = [one for one in entry.devices if not asked or not one.requests or asked in one.requests]
-                yield f"claim:{claim.name}" + f"/{asked}" * bool(asked), entry, own
+                request = claim.request  # "" means all
+                own = [one for one in entry.devices if not request or not one.requests or request in one.requests]
+                yield f"claim:{claim.name}" + f"/{request}" * bool(request), entry, own
         extended = pod.status.get("extendedResourceClaimStatus") or {}
         entry = self._book.entries.get((pod.metadata.namespace, extended.get("resourceClaimName", "")))
         if entry is not None:
@@ -246,7 +254,7 @@ class PodClaims:
             yield "", entry, [one for one in entry.devices if not served.isdisjoint(one.requests)]
 
     def health(self, pod: Pod) -> dict[str, list[Obj]]:
-        """The `allocatedResourcesStatus` of each container that uses claims."""
+        """Returns the `allocatedResourcesStatus` of each container that uses claims."""
         found: dict[str, list[Obj]] = {}
         for container in pod.spec.containers:
             for name, _, devices in self.of(pod, container):
@@ -262,11 +270,14 @@ class PodClaims:
         return found
 
     def devices(self, pod: Pod, container: Container) -> list[str]:
-        """Names for the runtime (CDI) of the devices that the container gets."""
+        """Returns the CDI names of a container's devices."""
         return list(dict.fromkeys(name for _, _, found in self.of(pod, container) for one in found for name in one.cdi))
 
     async def release(self, uid: str) -> None:
-        """Called when no container of the pod runs any more. Raises ClaimError while a driver does not give up."""
+        """Unprepares the ResourceClaims that only this pod uses, after its containers have stopped.
+
+        Raises ClaimError if a driver fails.
+        """
         entries = [entry for entry in self._book.entries.values() if uid in entry.pods]
         if not entries:
             return
@@ -288,7 +299,7 @@ class PodClaims:
         await asyncio.to_thread(self._book.save)
 
     async def release_unknown(self, pods: Collection[str]) -> None:
-        """Releases what pods had that are gone. `pods` has the uids of all others. Raises ClaimError."""
+        """Releases the ResourceClaims of all pods whose UID is not in `pods`. Raises ClaimError."""
         gone = {uid for entry in self._book.entries.values() for uid in entry.pods} - set(pods)
         await all_of(*map(self.release, gone))
 

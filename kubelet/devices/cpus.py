@@ -29,7 +29,7 @@ class Place(NamedTuple):
 
 @dataclass(frozen=True)
 class Cpus:
-    """Those of the machine, by the flags `--cpu-manager-…`. There are none with the policy `none`."""
+    """The machine's CPUs, as configured by the `--cpu-manager-…` flags. Empty under policy `none`."""
 
     by_number: Mapping[int, Place]
     #: No container gets them for itself.
@@ -37,7 +37,7 @@ class Cpus:
 
     @cached_property
     def places(self) -> dict[str, int]:
-        """The NUMA node of each CPU, as for devices."""
+        """Returns the NUMA node bitmask of each CPU, in the same form as for devices."""
         return {str(cpu): 1 << place.node for cpu, place in self.by_number.items()}
 
     @cached_property
@@ -45,13 +45,13 @@ class Cpus:
         return {str(cpu) for cpu in self.by_number if cpu not in self.reserved}
 
     def wanted(self, pod: Pod, container: Container) -> int:
-        """How many the container gets for itself."""
+        """Returns the number of exclusive CPUs that a container gets."""
         request = millis(of(container.resources.requests, "cpu") or 0)
         is_alone = self.by_number and request % 1000 == 0 and pod.spec.resources is None
         return request // 1000 if is_alone and qos_class(pod) == "Guaranteed" else 0
 
     def choose(self, names: Collection[str], count: int, near: int | None) -> set[str]:
-        """So many of the free ones, at first those near to these NUMA nodes. Raises DeviceError."""
+        """Selects `count` of the free CPUs `names`, preferring the NUMA nodes in bitmask `near`. Raises DeviceError."""
         free = {int(name) for name in names}
         if count > len(free):
             text = f"not enough cpus available to satisfy request: requested={count}, available={len(free)}"
@@ -62,7 +62,10 @@ class Cpus:
 
 
 def take(cpus: Mapping[int, Place], free: Collection[int], count: int) -> set[int]:
-    """Whole sockets and NUMA nodes, then cores, then single ones; always from where the fewest are free."""
+    """Selects `count` free CPUs: whole sockets and NUMA nodes first, then cores, then threads.
+
+    At each level, the unit with the fewest free CPUs comes first.
+    """
     nodes, sockets = (len({place[level] for place in cpus.values()}) for level in (0, 1))
     #: From the largest part of the machine to the CPU.
     paths = {
@@ -84,13 +87,13 @@ def take(cpus: Mapping[int, Place], free: Collection[int], count: int) -> set[in
 
 
 def numbers(text: str) -> list[int]:
-    """What a list such as `0-3,8` has. Raises ValueError."""
+    """Parses a CPU list such as `0-3,8`. Raises ValueError."""
     ends = [part.partition("-") for part in text.strip().split(",") if part]
     return [one for first, _, last in ends for one in range(int(first), int(last or first) + 1)]
 
 
 def from_flags(policy: str, reserved: Collection[int], amount: str, folder: Path = CPUS) -> Cpus:
-    """For this machine. `amount`: how much CPU is reserved. Raises ValueError that names the flag."""
+    """Discovers the CPU topology and reserves `amount` of CPU. Raises ValueError that names the flag."""
     if policy == "none":
         return Cpus({})
     if not millis(amount):

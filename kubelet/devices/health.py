@@ -1,4 +1,4 @@
-"""What drivers of devices say about their health, for the status of pods (KEP-4680)."""
+"""Tracks the device health that DRA drivers report, for pod statuses (KEP-4680)."""
 
 import asyncio
 import logging
@@ -17,15 +17,17 @@ log = logging.getLogger(__name__)
 _SERVICE = api.DESCRIPTOR.services_by_name["DRAResourceHealth"]
 #: By the names that drivers register, the best first.
 SERVICES = {"v1.DRAResourceHealth": _SERVICE, "v1alpha1.DRAResourceHealth": renamed(_SERVICE, "v1alpha1")}
-#: News count for so many seconds, unless the driver says otherwise.
+#: Seconds for which a health report is valid, unless the driver sets a timeout.
 FRESH = 30.0
-#: After so long, a driver is asked again.
+#: After so long, a driver is queried again.
 AGAIN = 5.0
 #: The API allows messages of so many characters.
 MOST_SAID = 1024
 
 
 class DeviceHealth:
+    """Caches the device health reports that DRA drivers stream."""
+
     def __init__(self, clock: Clock, changed: Callable[[], None]) -> None:
         self._clock, self._changed = clock, changed
         #: When it was told, and what, by driver, pool and device. For each socket: during an update, a driver has two.
@@ -34,7 +36,7 @@ class DeviceHealth:
         self._watches: dict[str, asyncio.Task[None]] = {}
 
     def follow(self, driver: str, socket: str, offered: Iterable[str]) -> None:
-        """`offered` are the services that the driver has registered; this one is not among all of them."""
+        """Starts watching a driver's device health, if the optional health service is among those `offered`."""
         self.leave(socket)
         if known := [service for name, service in SERVICES.items() if name in offered]:
             self._watches[socket] = spawn(self._watch(driver, socket, known[0]), f"health of the devices of {driver}")
@@ -44,12 +46,12 @@ class DeviceHealth:
             watch.cancel()
 
     async def _watch(self, driver: str, socket: str, service: Any) -> None:
-        """For ever."""
+        """Streams health reports and reconnects, until cancelled."""
         while True:
             channel = Http2Channel(f"unix://{socket}")
             try:
-                async for answer in channel.stream(service, "NodeWatchResources", api.NodeWatchResourcesRequest()):
-                    self._note(driver, socket, answer.devices)
+                async for response in channel.stream(service, "NodeWatchResources", api.NodeWatchResourcesRequest()):
+                    self._note(driver, socket, response.devices)
             except RpcError as error:
                 log.debug("the health of the devices of %s: %s", driver, error)
             finally:
@@ -59,18 +61,18 @@ class DeviceHealth:
 
     def _note(self, driver: str, socket: str, devices: Iterable[api.DeviceHealth]) -> None:
         _, before = self._told.pop(socket, (0.0, {}))
-        if told := {(driver, one.device.pool_name, one.device.device_name): one for one in devices}:
-            self._told[socket] = self._clock.monotonic(), told  # the newest is last
-        if told != before:
+        if reports := {(driver, one.device.pool_name, one.device.device_name): one for one in devices}:
+            self._told[socket] = self._clock.monotonic(), reports  # the newest is last
+        if reports != before:
             self._changed()
 
     def of(self, driver: str, pool: str, device: str) -> Obj:
-        """As a pod's status shows it."""
-        key, news = (driver, pool, device), reversed(self._told.values())
-        at, told = next(((at, devices[key]) for at, devices in news if key in devices), (0.0, None))
-        if told is None or at + (max(told.health_check_timeout_seconds, 0) or FRESH) < self._clock.monotonic():
+        """Returns a device's health as shown in a pod's status; Unknown if the report is missing or stale."""
+        key, reports = (driver, pool, device), reversed(self._told.values())
+        at, report = next(((at, devices[key]) for at, devices in reports if key in devices), (0.0, None))
+        if report is None or at + (max(report.health_check_timeout_seconds, 0) or FRESH) < self._clock.monotonic():
             return {"health": "Unknown"}
-        shown: Obj = {"health": api.HealthStatus.Name(told.health).capitalize()}
-        if text := told.message:
+        shown: Obj = {"health": api.HealthStatus.Name(report.health).capitalize()}
+        if text := report.message:
             shown["message"] = text if len(text) <= MOST_SAID else f"{text[: MOST_SAID - 3]}..."
         return shown

@@ -34,7 +34,7 @@ def _clear(folder: Path) -> None:
 
 
 async def serve(folder: Path, *services: RpcService) -> None:
-    """For ever, at `kubelet.sock` in the folder, from which all other sockets are removed."""
+    """Serves gRPC on `kubelet.sock` in a directory until cancelled, after removing all sockets there."""
     _clear(folder)  # not in a thread, which would go on after a cancellation and remove the sockets of the next start
     host = Http2Host(services)
     host.add_listener(f"unix://{folder / 'kubelet.sock'}")
@@ -46,13 +46,13 @@ async def serve(folder: Path, *services: RpcService) -> None:
 
 
 class DeviceError(Exception):
-    """A container cannot have its devices."""
+    """Devices cannot be allocated or prepared for a container."""
 
     reason = "UnexpectedAdmissionError"
 
 
 class TopologyError(DeviceError):
-    """They are not near enough to each other for --topology-manager-policy."""
+    """The available resources do not have the NUMA alignment that --topology-manager-policy requires."""
 
     reason = "TopologyAffinityError"
 
@@ -65,7 +65,7 @@ class Plugin:
     options: api.DevicePluginOptions = field(default_factory=api.DevicePluginOptions)
     #: By id, as last reported.
     devices: dict[str, api.Device] = field(default_factory=dict)
-    #: Since when the plugin is away; None while it is there.
+    #: Since when the plugin has been disconnected; None while it is there.
     left_at: float | None = 0.0
     task: asyncio.Task[None] | None = None
 
@@ -74,7 +74,7 @@ class Plugin:
         return {name for name, one in self.devices.items() if one.health == "Healthy" and self.left_at is None}
 
     def nodes(self, device: str) -> list[str]:
-        """The NUMA nodes that the device is near to."""
+        """Returns the NUMA nodes that the device is near to."""
         return [str(node.ID) for node in self.devices.get(device, api.Device()).topology.nodes] or [NOWHERE]
 
     @property
@@ -83,7 +83,7 @@ class Plugin:
         return {name: sum(1 << int(one) for one in {*self.nodes(name)} if -1 < int(one) < 999) for name in self.devices}
 
     async def call(self, method: str, request: Any) -> Any:
-        """Raises DeviceError."""
+        """Calls a gRPC method of the device plugin. Raises DeviceError."""
         if self.channel is None or self.left_at is not None:
             raise DeviceError(f"the device plugin of {self.resource} is not running")
         try:
@@ -93,6 +93,8 @@ class Plugin:
 
 
 class DevicePlugins:
+    """Registers device plugins and tracks their devices through ListAndWatch."""
+
     def __init__(
         self, folder: Path, known: Collection[str], clock: Clock, changed: Callable[[str], Awaitable[None]]
     ) -> None:
@@ -101,14 +103,16 @@ class DevicePlugins:
         self.by_resource = {resource: Plugin(resource) for resource in known}
 
     def counts(self) -> tuple[dict[str, int], dict[str, int]]:
-        """The node's capacity, and what of it pods can use. A resource stays, with 0, when its plugin is removed."""
+        """Returns (capacity, allocatable) by resource name. The resource of a removed plugin remains, with 0."""
         since = self._clock.monotonic() - PATIENCE
         there = {name: one for name, one in self.by_resource.items() if one.left_at is None or one.left_at > since}
         capacity = {name: len(there[name].devices) if name in there else 0 for name in self.by_resource}
         return capacity, {name: len(one.healthy) for name, one in self.by_resource.items()}
 
     async def run(self) -> None:
-        """For ever: lets plugins register. Those that are running do so again when they see the new socket."""
+        """Serves device plugin registration until cancelled. Running plugins re-register when they see the
+        new socket.
+        """
         try:
             await serve(self._folder, RpcService(_REGISTRATION, self))
         finally:
@@ -117,12 +121,12 @@ class DevicePlugins:
 
     async def register(self, request: api.RegisterRequest, _: CallContext) -> api.Empty:
         socket = str(self._folder / request.endpoint.lstrip("/"))
-        if complaint := await self.arrived(request.resource_name, [request.version], socket):
-            raise RpcError(Code.UNKNOWN, complaint)
+        if error_message := await self.arrived(request.resource_name, [request.version], socket):
+            raise RpcError(Code.UNKNOWN, error_message)
         return api.Empty()
 
     async def arrived(self, name: str, versions: Collection[str], socket: str) -> str:
-        """Why the plugin cannot be used, "" if it can. Raises RpcError."""
+        """Registers a device plugin. Returns a validation error, or "" on success. Raises RpcError."""
         if VERSION not in versions:
             return f"requested API version {', '.join(versions)!r} is not supported, only {VERSION}"
         if not is_extended(name):
@@ -146,8 +150,8 @@ class DevicePlugins:
         """Until the plugin ends, or registers again."""
         log.info("the device plugin of %s is registered", plugin.resource)
         try:
-            async for answer in channel.stream(SERVICE, "ListAndWatch", api.Empty()):
-                devices = {one.ID: one for one in answer.devices}
+            async for response in channel.stream(SERVICE, "ListAndWatch", api.Empty()):
+                devices = {one.ID: one for one in response.devices}
                 if plugin.left_at is not None or devices != plugin.devices:
                     plugin.devices, plugin.left_at = devices, None
                     await self._changed(plugin.resource)

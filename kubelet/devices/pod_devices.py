@@ -1,4 +1,4 @@
-"""Which container has which devices of plugins (device plugin API, v1beta1)."""
+"""Allocates device plugin resources (API v1beta1) and exclusive CPUs to containers."""
 
 import asyncio
 import logging
@@ -31,7 +31,7 @@ CPU = "cpu"
 
 
 class Allocated(msgspec.Struct, frozen=True):
-    """What a container has of one resource."""
+    """The devices of one resource that are allocated to a container."""
 
     pod: str = msgspec.field(name="PodUID")
     container: str = msgspec.field(name="ContainerName")
@@ -56,14 +56,16 @@ class _Checkpoint(msgspec.Struct):
 
 
 class PodDevices:
+    """Allocates devices and exclusive CPUs to containers, and checkpoints the allocations."""
+
     def __init__(
         self, root: Path, clock: Clock, changed: Callable[[set[str] | None], None], topology: Topology, cpus: Cpus
     ) -> None:
         """`changed`: devices have come, gone, or changed their health; it gets the uids of pods that have such ones, or
         None if all pods have other CPUs.
         """
-        folder = root / "device-plugins"
-        self._file, self._cpu_file = folder / FILE, root / CPU_FILE
+        directory = root / "device-plugins"
+        self._file, self._cpu_file = directory / FILE, root / CPU_FILE
         self._changed, self._topology, self.cpus = changed, topology, cpus
         try:
             kept = msgspec.json.decode(self._file.read_bytes(), type=_Checkpoint).data
@@ -81,7 +83,7 @@ class PodDevices:
         }
         #: Also if containers had only some of the CPUs before a restart without the policy: now they get all.
         self._pins = bool(there) or self._cpu_file.exists()
-        self.plugins = DevicePlugins(folder, kept.registered or (), clock, self._plugin_changed)
+        self.plugins = DevicePlugins(directory, kept.registered or (), clock, self._plugin_changed)
         self._turns: dict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
         self._saving = asyncio.Lock()
 
@@ -111,12 +113,12 @@ class PodDevices:
         return {"policyName": "static", "defaultCpuSet": _listed(self._shared()), "entries": entries, "checksum": 0}
 
     def of(self, pod: str, container: str) -> list[Allocated]:
-        """Without its CPUs."""
+        """Returns a container's device allocations, excluding CPUs."""
         held = (one for one in self._allocated.values() if one.resource != CPU)
         return [one for one in held if (one.pod, one.container) == (pod, container)]
 
     def cpus_of(self, pod: str, container: str) -> list[str]:
-        """Those that the container has for itself."""
+        """Returns the IDs of a container's exclusive CPUs."""
         held = self._allocated.get((pod, container, CPU))
         return held.ids if held is not None else []
 
@@ -125,7 +127,7 @@ class PodDevices:
         return everybody.difference(*(one.ids for one in self._allocated.values() if one.resource == CPU))
 
     def cpuset(self, pod: Pod, container: Container) -> str:
-        """Where the container may run; "" for everywhere."""
+        """Returns a container's cpuset; "" means all CPUs."""
         return _listed(self.cpus_of(pod.uid, container.name) or self._shared()) if self._pins else ""
 
     def pin(self, pod: Pod, container: Container, limits: cri.LinuxContainerResources) -> None:
@@ -214,19 +216,19 @@ class PodDevices:
             numbers = f"Requested: {missing}, Available: {len(free)}"
             raise DeviceError(f"requested number of devices unavailable for {resource}. {numbers}")
         if near is not None:
-            close = [name for name in free if plugin.places[name] & near]
-            if missing >= len(close):  # all of them, and others only for what they are too few
-                chosen, missing, free = chosen + close, missing - len(close), sorted({*free}.difference(close))
+            aligned = [name for name in free if plugin.places[name] & near]
+            if missing >= len(aligned):  # all of them, and others only for what they are too few
+                chosen, missing, free = chosen + aligned, missing - len(aligned), sorted({*free}.difference(aligned))
             else:
-                free = close
+                free = aligned
         if missing and plugin.options.get_preferred_allocation_available:
-            wish = api.ContainerPreferredAllocationRequest(
+            preference = api.ContainerPreferredAllocationRequest(
                 available_deviceIDs=[*free, *chosen], must_include_deviceIDs=chosen, allocation_size=count
             )
-            answer = await plugin.call(
-                "GetPreferredAllocation", api.PreferredAllocationRequest(container_requests=[wish])
+            response = await plugin.call(
+                "GetPreferredAllocation", api.PreferredAllocationRequest(container_requests=[preference])
             )
-            preferred = [name for one in answer.container_responses[:1] for name in one.deviceIDs if name in free]
+            preferred = [name for one in response.container_responses[:1] for name in one.deviceIDs if name in free]
             free = list(dict.fromkeys([*preferred, *free]))
         chosen += free[:missing]
         places: dict[str, list[str]] = defaultdict(list)
@@ -234,16 +236,16 @@ class PodDevices:
             for node in plugin.nodes(name):
                 places[node].append(name)
         request = api.AllocateRequest(container_requests=[api.Devices(devices_ids=chosen)])
-        answer = await plugin.call("Allocate", request)
-        if not answer.container_responses:
+        response = await plugin.call("Allocate", request)
+        if not response.container_responses:
             raise DeviceError(f"the device plugin of {resource} has answered for no container")
-        found = answer.container_responses[0].SerializeToString()
+        found = response.container_responses[0].SerializeToString()
         self._allocated[key] = Allocated(pod.uid, container.name, resource, places, found)
         await self.save()
         return set(chosen)
 
     async def prepare(self, pod: Pod, container: Container) -> api.ContainerAllocateResponse:
-        """What the container needs to use its devices; called before each of its starts. Raises DeviceError."""
+        """Returns the plugins' merged Allocate responses. Call it before each container start. Raises DeviceError."""
         needs = api.ContainerAllocateResponse()
         for resource, _ in self._wanted(pod, container):
             await self.save()  # it may have failed at admission, and the next kubelet would give them to others
@@ -265,7 +267,7 @@ class PodDevices:
         return needs
 
     def health(self, pod: Pod) -> dict[str, list[Obj]]:
-        """The `allocatedResourcesStatus` of each container that has devices."""
+        """Returns the `allocatedResourcesStatus` of each container that has devices."""
         found: dict[str, list[Obj]] = defaultdict(list)
         for one in self._allocated.values():
             if one.pod == pod.uid and one.resource != CPU:
@@ -287,7 +289,7 @@ class PodDevices:
             await self.save()
 
     async def release_unknown(self, pods: Collection[str]) -> None:
-        """Releases what pods had that are gone. `pods` has the uids of all others."""
+        """Releases the devices of all pods whose UID is not in `pods`."""
         await self.release(*{pod for pod, _, _ in self._allocated} - set(pods))
 
 

@@ -15,14 +15,14 @@ SERVICES = _LISTER, renamed(_LISTER, "v1alpha1")
 
 
 class PodResources:
-    """`pods` returns those that use the node's resources. Memory belongs to no container alone."""
+    """The PodResourcesLister gRPC service. `pods` returns the active pods. No container has exclusive memory."""
 
     def __init__(self, root: Path, pods: Callable[[], Iterable[Pod]], devices: PodDevices, claims: PodClaims) -> None:
         self._folder = root / "pod-resources"
         self._pods, self._devices, self._claims = pods, devices, claims
 
     async def run(self) -> None:
-        """For ever."""
+        """Serves the pod-resources API until cancelled."""
         await serve(self._folder, *(RpcService(service, self) for service in SERVICES))
 
     async def list(self, _: api.Empty, __: CallContext) -> api.ListPodResourcesResponse:

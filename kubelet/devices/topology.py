@@ -25,7 +25,7 @@ class Hint(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Topology:
-    """The flags `--topology-manager-…`, on a machine with these nodes."""
+    """The topology manager's policy (the `--topology-manager-…` flags) and the machine's NUMA nodes."""
 
     policy: str = "none"
     #: Whether all containers of a pod get devices near to the same nodes.
@@ -35,7 +35,9 @@ class Topology:
     distances: Mapping[int, Mapping[int, int]] | None = None
 
     def merge(self, resources: Iterable[Sequence[Hint]]) -> Hint:
-        """The best nodes for all of these resources. If they are not preferred, only `best-effort` admits the pod."""
+        """Merges the hints of all resources into the best one. If it is not preferred, only `best-effort` admits the
+        pod.
+        """
         given = [hints or [Hint(None, False)] for hints in resources]
         single = self.policy == POLICIES[-1]
         if single:
@@ -62,9 +64,10 @@ class Topology:
 def hints_for(
     places: Mapping[str, int], available: Collection[str], again: Collection[str], count: int, nodes: int
 ) -> list[Hint] | None:
-    """For `count` devices of one resource; None if they are near to no nodes. `places` has the nodes of each device.
+    """Returns the topology hints for `count` devices of one resource; None if they have no NUMA affinity.
 
-    Devices in `again` belong to the pod's init containers, and come first.
+    `places` maps devices to NUMA bitmasks. Devices in `again` are reused from the pod's init containers, and come
+    first.
     """
     if not any(places.values()):
         return None
@@ -84,7 +87,7 @@ def hints_for(
 
 
 def from_flags(policy: str, scope: str, options: Mapping[str, str], folder: Path = NODES) -> Topology:
-    """For this machine. Raises ValueError that names the flag."""
+    """Builds the topology manager for this machine's NUMA nodes. Raises ValueError that names the flag."""
     numbers = sorted(int(one.name.removeprefix("node")) for one in folder.glob("node[0-9]*")) or [0]
     closest, most = options.get(CLOSEST, "false"), options.get(MOST, "8")
     if options.keys() - {CLOSEST, MOST} or closest not in ("true", "false") or not most.isdigit() or int(most) < 8:

@@ -28,6 +28,8 @@ log = logging.getLogger(__name__)
 
 
 class ImageAccess:
+    """Tracks which credentials pulled each image, to decide which pods may reuse it (KEP-2535)."""
+
     def __init__(self, records: PullRecords, verification: Verification, clock: Clock) -> None:
         self._records, self._verification, self._clock = records, verification, clock
         #: Held while a record is read, changed and written.
@@ -38,7 +40,9 @@ class ImageAccess:
     async def is_open(
         self, image: str, image_ref: str, credentials: Callable[[], Awaitable[Sequence[Credential]]]
     ) -> bool:
-        """Whether the pod may use the image `image_ref` without a pull. `credentials` is only called if needed."""
+        """Returns whether the pod may use the image `image_ref` without a pull. `credentials` is only
+        called if needed.
+        """
         try:
             record, pulled_by_us = await asyncio.to_thread(self._look_up, image, image_ref)
         except (OSError, ValueError) as error:
@@ -66,13 +70,13 @@ class ImageAccess:
         return record, record is not None or self._records.intended.get(image) is not None
 
     async def begin_pull(self, image: str) -> None:
-        """Raises OSError if the pull cannot be recorded; then nothing may be pulled."""
+        """Records the intent to pull an image. Raises OSError, in which case the pull must not start."""
         async with self._lock:
             await asyncio.to_thread(self._records.intended.put, image, PullIntent(image=image, apiVersion=VERSION))
             self._pulls[image] += 1
 
     async def end_pull(self, image: str, image_ref: str, used: Credential | None) -> None:
-        """The image was pulled with these credentials, or without any."""
+        """Records a successful pull and its credentials; `used` is None for an anonymous pull."""
         match used.source if used is not None else None:
             case SecretUse() as secret:
                 access = Access(kubernetesSecrets=(secret,))
@@ -84,14 +88,14 @@ class ImageAccess:
             await self.abandon_pull(image)
 
     async def abandon_pull(self, image: str) -> None:
-        """The pull failed."""
+        """Removes the pull intent after a failed pull, unless another pull of the image is running."""
         async with self._lock:
             self.interrupt_pull(image)
             if image not in self._pulls:
                 await asyncio.to_thread(self._records.intended.forget, image)
 
     def interrupt_pull(self, image: str) -> None:
-        """The pull was cancelled. The runtime may still finish it, so the record of the intent stays."""
+        """Records a cancelled pull. The pull intent stays, since the runtime may still finish it."""
         self._pulls[image] -= 1
         if self._pulls[image] <= 0:
             del self._pulls[image]
@@ -114,14 +118,14 @@ class ImageAccess:
         self._records.pulled.put(image_ref, changed)
 
     async def recover(self, images: Sequence[cri.Image]) -> None:
-        """Images whose pull had begun before a restart count as pulled by us, with unknown credentials."""
+        """Records images whose pull began before a restart as pulled by the kubelet, with unknown credentials."""
         for image in [intent.image for intent in await asyncio.to_thread(self._records.intended.all)]:
             for found in images:
                 if image in (*found.repo_tags, *found.repo_digests) and await self._remember(image, found.id, Access()):
                     await asyncio.to_thread(self._records.intended.forget, image)
 
     async def prune(self, present: Collection[str], before: float) -> None:
-        """Forgets images that did not exist at the time `before`. `present` are the ids of those that did."""
+        """Deletes the pull records of removed images. `present` holds the image IDs that existed at time `before`."""
         async with self._lock:
             await asyncio.to_thread(self._prune, present, before)
 

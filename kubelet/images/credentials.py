@@ -22,7 +22,7 @@ DOCKER_CFG = "kubernetes.io/dockercfg"
 
 
 class Login(msgspec.Struct, frozen=True):
-    """As Docker's files have it. `auth` is `username:password` in Base64."""
+    """An `auths` entry of a Docker config file. `auth` is `username:password` in Base64."""
 
     username: str | None = None
     password: str | None = None
@@ -58,7 +58,7 @@ def matching_credentials(image: str, secrets: Iterable[FetchedSecret]) -> list[C
 
 
 def matching_logins(image: str, known: Iterable[tuple[Logins, Source]]) -> list[Credential]:
-    """The credentials for the image's registry: the most specific server first, then in the given order."""
+    """Returns the credentials for the image's registry: the most specific server first, then in the given order."""
     found: list[tuple[str, Credential]] = []
     for logins, source in known:
         for server, login in logins.items():
@@ -72,7 +72,7 @@ def matching_logins(image: str, known: Iterable[tuple[Logins, Source]]) -> list[
 
 
 def full_name(image: str) -> tuple[str, str]:
-    """The registry's host, with its port, and the rest of an image's name."""
+    """Returns the registry's host, with its port, and the rest of an image's name."""
     host, _, path = image.partition("/")
     if path and ("." in host or ":" in host or host == "localhost"):
         return host, path
@@ -80,12 +80,15 @@ def full_name(image: str) -> tuple[str, str]:
 
 
 def covers(server: str, image: str) -> bool:
-    """Parts of the server's host may be patterns, such as `*.example.com`. Its path is a beginning of the image's."""
-    (ours, beginning), (theirs, path) = _server(server), full_name(image)
+    """Returns whether a registry pattern matches an image.
+
+    The host may contain globs, such as `*.example.com`; the path must be a prefix of the image's.
+    """
+    (ours, prefix), (theirs, path) = _server(server), full_name(image)
     (ours, _, our_port), (theirs, _, port) = ours.partition(":"), theirs.partition(":")
     parts, patterns = theirs.split("."), ours.split(".")
     is_same = port == our_port and len(parts) == len(patterns) and all(map(fnmatch.fnmatchcase, parts, patterns))
-    return is_same and path.startswith(beginning)
+    return is_same and path.startswith(prefix)
 
 
 def _server(name: str) -> tuple[str, str]:
@@ -98,14 +101,16 @@ def _server(name: str) -> tuple[str, str]:
 
 def _hash(auth: cri.AuthConfig, login: Login) -> str:
     """The same hash as upstream's kubelet computes, so that both can read each other's records."""
-    said = {
+    fields = {
         "username": auth.username,
         "password": auth.password,
         "email": login.email,
         "identitytoken": auth.identity_token,
         "registrytoken": auth.registry_token,
     }
-    text = json.dumps({name: value for name, value in said.items() if value}, separators=(",", ":"), ensure_ascii=False)
+    text = json.dumps(
+        {name: value for name, value in fields.items() if value}, separators=(",", ":"), ensure_ascii=False
+    )
     for character in "<>&\u2028\u2029":  # Go escapes these characters
         text = text.replace(character, f"\\u{ord(character):04x}")
     return hashlib.sha256(text.encode()).hexdigest()
@@ -122,7 +127,7 @@ def _logins(secret: FetchedSecret) -> Logins:
 
 
 def _auth(login: Login) -> cri.AuthConfig:
-    """Without the server's address: containerd parses it as a URL and refuses one with a port but no scheme."""
+    """Without the server's address: containerd parses it as a URL and rejects one with a port but no scheme."""
     username, password = login.username, login.password
     if login.auth and not username:
         try:

@@ -1,7 +1,7 @@
-"""The node's own credentials for registries: those of Docker's file, and those that credential providers give.
+"""Node-level registry credentials, from Docker's config file and from credential provider plugins.
 
-A credential provider is a program that gets a CredentialProviderRequest and answers with credentials that hold for some
-hours, as registries of clouds want them (KEP-2133). Some also get a token of the pod's account (KEP-4412).
+A provider is an executable that reads a CredentialProviderRequest and returns short-lived credentials, as cloud
+registries require (KEP-2133). Some also receive the pod's ServiceAccount token (KEP-4412).
 """
 
 import asyncio
@@ -50,7 +50,7 @@ class Variable(Strict, frozen=True):
 
 class TokenAttributes(Strict, frozen=True):
     serviceAccountTokenAudience: Annotated[str, Meta(min_length=1)]
-    #: For whom an answer holds: all pods of the account, or only who shows the same token.
+    #: The cache scope of a response: all pods of the account, or only who shows the same token.
     cacheType: Literal["ServiceAccount", "Token"]
     #: Static pods have no account.
     requireServiceAccount: bool
@@ -92,7 +92,7 @@ class CredentialProviderConfig(Strict, frozen=True):
 
 
 class Answer(msgspec.Struct, frozen=True):
-    """A CredentialProviderResponse."""
+    """The output of a credential provider plugin."""
 
     apiVersion: str
     kind: Literal["CredentialProviderResponse"]
@@ -103,9 +103,9 @@ class Answer(msgspec.Struct, frozen=True):
 
 
 def from_flags(config: str, folder: str) -> dict[Path, Provider]:
-    """The providers by their programs, which are in `folder`. `config` is a file, or a folder of them.
+    """Loads the CredentialProviderConfig, and returns the providers by the path of their executable in `folder`.
 
-    Raises ValueError that names the flag.
+    `config` is a file or a directory of files. Raises ValueError that names the flag.
     """
     place = Path(config)
     found: dict[Path, Provider] = {}
@@ -141,21 +141,23 @@ class _Kept(NamedTuple):
 
 
 class NodeCredentials:
+    """Looks up node-level registry credentials, and caches the responses of credential providers."""
+
     def __init__(self, root: Path, providers: Mapping[Path, Provider], api: Api, clock: Clock) -> None:
-        """`root` is the kubelet's own folder, where a `config.json` comes before that of `docker login`."""
-        self._files = [folder / "config.json" for folder in (root, Path.home() / ".docker", Path("/.docker"))]
+        """`root` is the kubelet's own directory, where a `config.json` comes before that of `docker login`."""
+        self._files = [directory / "config.json" for directory in (root, Path.home() / ".docker", Path("/.docker"))]
         self._providers, self._api, self._clock = providers, api, clock
-        #: By what an answer holds for, the provider, the account and its annotations.
+        #: By the response's cache key, the provider, the account and its annotations.
         self._kept: dict[tuple[object, ...], _Kept] = {}
-        #: One for each program and image that it is being asked about.
+        #: One for each program and image that it is being run for.
         self._turns = Locks()
 
     async def matching(self, image: str, pod: Pod) -> list[Credential]:
-        """Trouble with a file or provider is only logged, as the image may need no credentials."""
+        """Returns the node's credentials for an image. Errors are only logged, as the image may need none."""
         known: list[tuple[Logins, Source]] = [(await asyncio.to_thread(self._file), None)]
-        asked = [item for item in self._providers.items() if any(covers(one, image) for one in item[1].matchImages)]
-        answers = await asyncio.gather(*(self._answer(*item, image, pod) for item in asked))
-        return matching_logins(image, known) + matching_logins(image, filter(None, answers))
+        providers = [item for item in self._providers.items() if any(covers(one, image) for one in item[1].matchImages)]
+        responses = await asyncio.gather(*(self._answer(*item, image, pod) for item in providers))
+        return matching_logins(image, known) + matching_logins(image, filter(None, responses))
 
     def _file(self) -> Logins:
         for file in self._files:
@@ -172,7 +174,7 @@ class NodeCredentials:
     async def _answer(self, program: Path, about: Provider, image: str, pod: Pod) -> tuple[Logins, Source] | None:
         image = repository("/".join(full_name(image)))
         try:
-            async with self._turns.of((program, image)):  # who had to wait finds the answer kept
+            async with self._turns.of((program, image)):  # waiters find the response cached
                 return await self._ask(program, about, image, pod)
         except failures(ValueError) as error:
             why = str(error) or f"no answer after {PATIENCE:.0f} s"
@@ -180,39 +182,39 @@ class NodeCredentials:
             return None
 
     async def _ask(self, program: Path, about: Provider, image: str, pod: Pod) -> tuple[Logins, Source] | None:
-        """None: it is not for this pod."""
+        """Returns a provider's credentials, from the cache if possible; None if it does not apply to this pod."""
         request: Obj = {"kind": "CredentialProviderRequest", "apiVersion": about.apiVersion, "image": image}
-        account, notes, wants = None, {}, about.tokenAttributes
-        if wants is not None and (name := pod.spec.serviceAccountName):
+        account, annotations, token_attributes = None, {}, about.tokenAttributes
+        if token_attributes is not None and (name := pod.spec.serviceAccountName):
             namespace = pod.metadata.namespace
             found = (await self._api.get(f"/api/v1/namespaces/{namespace}/serviceaccounts/{name}"))["metadata"]
-            required = set(wants.requiredServiceAccountAnnotationKeys)
-            keys = required.union(wants.optionalServiceAccountAnnotationKeys)
-            notes = {key: text for key, text in (found.get("annotations") or {}).items() if key in keys}
-            if not notes.keys() >= required:
+            required = set(token_attributes.requiredServiceAccountAnnotationKeys)
+            keys = required.union(token_attributes.optionalServiceAccountAnnotationKeys)
+            annotations = {key: text for key, text in (found.get("annotations") or {}).items() if key in keys}
+            if not annotations.keys() >= required:
                 return None
             account = AccountUse(uid=found["uid"], namespace=namespace, name=name)
-        elif wants is not None and wants.requireServiceAccount:
+        elif token_attributes is not None and token_attributes.requireServiceAccount:
             return None
         now, registry = self._clock.now(), image.partition("/")[0]
         self._kept = {key: kept for key, kept in self._kept.items() if kept.until > now}
-        who = program, account, *sorted(notes.items())
-        for holds_for in (image, registry, ""):
-            if (kept := self._kept.get((holds_for, *who))) is not None:
+        who = program, account, *sorted(annotations.items())
+        for cache_key in (image, registry, ""):
+            if (kept := self._kept.get((cache_key, *who))) is not None:
                 return kept.logins, account
         token = None
-        if wants is not None and account is not None:
-            token = (await new_token(self._api, pod, wants.serviceAccountTokenAudience, 3600))["token"]
-            request |= {"serviceAccountToken": token, "serviceAccountAnnotations": notes}
-        answer = await _run(program, about, request)
-        logins = answer.auth or {}
-        if token is not None and wants is not None and wants.cacheType == "Token":
+        if token_attributes is not None and account is not None:
+            token = (await new_token(self._api, pod, token_attributes.serviceAccountTokenAudience, 3600))["token"]
+            request |= {"serviceAccountToken": token, "serviceAccountAnnotations": annotations}
+        response = await _run(program, about, request)
+        logins = response.auth or {}
+        if token is not None and token_attributes is not None and token_attributes.cacheType == "Token":
             return logins, account  # each pull shows a new token, so nobody could use what is kept
         if any(login is not None and login.password == token for login in logins.values()):
             raise ValueError("it answered with the account's token as password, which needs cacheType: Token")
-        lasts = about.defaultCacheDuration if answer.cacheDuration is None else answer.cacheDuration
-        holds_for = {"Image": image, "Registry": registry, "Global": ""}[answer.cacheKeyType]
-        self._kept[(holds_for, *who)] = _Kept(logins, now + parse_duration(lasts))
+        duration = about.defaultCacheDuration if response.cacheDuration is None else response.cacheDuration
+        cache_key = {"Image": image, "Registry": registry, "Global": ""}[response.cacheKeyType]
+        self._kept[(cache_key, *who)] = _Kept(logins, now + parse_duration(duration))
         return logins, account
 
 
@@ -224,9 +226,9 @@ async def _run(program: Path, about: Provider, request: Obj) -> Answer:
     if ended.code != 0:
         raise ValueError(f"it ended with {ended.code}: {ended.errors[-1000:].decode(errors='replace').strip()}")
     try:
-        answer = msgspec.json.decode(ended.output, type=Answer)
+        response = msgspec.json.decode(ended.output, type=Answer)
     except ValueError:
         raise ValueError("it did not answer with a CredentialProviderResponse") from None
-    if answer.apiVersion != about.apiVersion:
-        raise ValueError(f"it answered with apiVersion {answer.apiVersion}, not {about.apiVersion}")
-    return answer
+    if response.apiVersion != about.apiVersion:
+        raise ValueError(f"it answered with apiVersion {response.apiVersion}, not {about.apiVersion}")
+    return response

@@ -26,7 +26,9 @@ LOCAL_IMAGES = "skiff.local/"
 
 
 class LaunchError(Exception):
-    """`reason` is the container's waiting reason; `retry_at` is the time for the next attempt (0: at once)."""
+    """A container cannot be started. `reason` is its waiting reason; `retry_at` the next attempt's time
+    (0: at once).
+    """
 
     def __init__(self, reason: str, message: str, retry_at: float = 0.0) -> None:
         super().__init__(message)
@@ -34,6 +36,8 @@ class LaunchError(Exception):
 
 
 class ImagePuller:
+    """Pulls images according to imagePullPolicy, with credentials, back-off and a concurrency limit."""
+
     def __init__(
         self, images: CriClient, access: ImageAccess, events: Events, clock: Clock, own: NodeCredentials, parallel: int
     ) -> None:
@@ -46,7 +50,7 @@ class ImagePuller:
     async def ensure(
         self, pod: Pod, container: Container, secrets: Callable[[], Awaitable[list[FetchedSecret]]], sandbox: Sandbox
     ) -> cri.Image:
-        """The image, which is then on the node. Raises LaunchError."""
+        """Returns a container's image, pulling it if necessary. Raises LaunchError."""
         image = container.image
         if ":" not in image.rpartition("/")[2] and "@" not in image:
             image += ":latest"  # which a name without tag and digest means
@@ -77,7 +81,7 @@ class ImagePuller:
             text = f'Container image "{container.image}" already present on machine and can be accessed by the pod'
             self._events.event(reference, NORMAL, "Pulled", text)
             return here
-        # A pod that may not use the image gets the same answer as for an absent one, and does not learn of it.
+        # A pod that may not use the image gets the same response as for an absent one, and does not learn of it.
         if policy == "Never":
             message = f'Container image "{container.image}" is not present with pull policy of Never'
             self._events.event(reference, WARNING, "ErrImageNeverPull", message)
@@ -98,7 +102,7 @@ class ImagePuller:
         key = f"{pod.uid}_{container.image}"
         reference = pod_reference(pod, container)
         self._events.event(reference, NORMAL, "Pulling", f'Pulling image "{container.image}"')
-        asked = self._clock.monotonic()
+        queued_at = self._clock.monotonic()
         async with self._slots:
             began = self._clock.monotonic()
             try:
@@ -115,7 +119,7 @@ class ImagePuller:
         metrics.PULL_SECONDS.observe(ended - began, size)
         self._backoff.forget(key)
         self._failed_at.pop(key, None)
-        took, waited = (format_duration(round(ended - start, 3)) for start in (began, asked))
+        took, waited = (format_duration(round(ended - start, 3)) for start in (began, queued_at))
         text = (
             f'Successfully pulled image "{container.image}" in {took} '
             f"({waited} including waiting). Image size: {present.size} bytes."

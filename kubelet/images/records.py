@@ -1,7 +1,7 @@
 """Records which images this kubelet has pulled, and with whose credentials, in one small file per image.
 
 The files are upstream's (ImagePulledRecord and ImagePullIntent of kubelet.config.k8s.io/v1beta1, KEP-2535), with the
-same folders and names, so either kubelet can continue after the other. They contain hashes instead of credentials.
+same directories and names, so either kubelet can continue after the other. They contain hashes instead of credentials.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ _PREFIX = "sha256-"
 
 
 class Stored(msgspec.Struct, frozen=True, omit_defaults=True, kw_only=True):
-    """A part of a file."""
+    """The base class for the contents of pull record files."""
 
 
 class SecretUse(Stored, frozen=True):
@@ -68,7 +68,10 @@ Record = TypeVar("Record", bound=Stored)
 
 
 class Records(Generic[Record]):
-    """One file for each image in `folder`. All methods block, and raise OSError, or ValueError for unreadable files."""
+    """A directory with one record file per image.
+
+    All methods block, and raise OSError, or ValueError for unreadable files.
+    """
 
     def __init__(self, folder: Path, kind: type[Record]) -> None:
         self._folder, self._kind = folder, kind
@@ -83,7 +86,7 @@ class Records(Generic[Record]):
             return None
 
     def all(self) -> list[Record]:
-        """All readable records."""
+        """Returns all readable records."""
         found = []
         for path in sorted(self._folder.glob(f"{_PREFIX}*[0-9a-f]")):
             with contextlib.suppress(OSError, ValueError):
@@ -117,16 +120,17 @@ _TAG_AND_DIGEST = re.compile(r"(:[\w][\w.-]{0,127})?(@[A-Za-z][\w+.-]*:[0-9a-fA-
 
 
 def repository(image: str) -> str:
-    """The name without tag and digest; a registry's port stays."""
+    """Returns the name without tag and digest; a registry's port stays."""
     head, slash, last = image.rpartition("/")
     return head + slash + _TAG_AND_DIGEST.sub("", last, count=1)
 
 
 @dataclass(frozen=True, slots=True)
 class Verification:
-    """Without it, a pod could use an image that was pulled with another tenant's secret (KEP-2535).
+    """The policy for verifying a pod's credentials for images already on the node (KEP-2535).
 
-    `allowlist`: images that need no credentials; an entry that ends with `/*` includes everything below.
+    Without it, a pod could use an image pulled with another tenant's Secret. `allowlist` holds images that need no
+    credentials; an entry ending in `/*` includes everything below.
     """
 
     policy: str = NEVER_PRELOADED
@@ -157,7 +161,10 @@ class Verification:
 
 
 def matching_secret(access: Access, shown: Iterable[SecretUse]) -> SecretUse | None:
-    """With the same credentials, or the same secret: whoever changed that had access to the image before."""
+    """Returns the first pull Secret that matches a recorded one, by credential hash or by identity.
+
+    Identity suffices because whoever changed the Secret had access to the image before.
+    """
     known = access.kubernetesSecrets
     hashes = {secret.credentialHash for secret in known} - {""}
     places = {_place(secret) for secret in known}
@@ -168,8 +175,10 @@ def matching_secret(access: Access, shown: Iterable[SecretUse]) -> SecretUse | N
 
 
 def with_access(record: PulledRecord | None, image_ref: str, name: str, new: Access, now: str) -> PulledRecord:
-    """The record with a way to access the image under this name. It gets the time `now` also if it has that way
-    already: the image may have been removed and pulled again, and a list from between must not end its record.
+    """Returns the pull record with the credentials `new` added under the image `name`.
+
+    The timestamp is always updated: the image may have been removed and pulled again, and an image list from in between
+    must not prune the record.
     """
     mapping = dict(record.credentialMapping) if record is not None else {}
     if new != Access():

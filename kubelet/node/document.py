@@ -1,4 +1,4 @@
-"""Builds the Node object from facts about the machine. Pure: `keeper` sends it."""
+"""Builds the Node object and its status. Pure: `NodeKeeper` sends it."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -69,8 +69,10 @@ def new_node(report: NodeReport, now: float) -> Obj:
 
 
 def node_status(report: NodeReport, before: Obj, now: float) -> Obj:
-    """`before` is the previous status, from which unchanged conditions keep their transition times. Its addresses of
-    other kinds stay: a cloud's controller knows how the world reaches the node.
+    """Builds the Node's status.
+
+    Unchanged conditions keep their transition times from `before`, the previous status. Addresses of other types are
+    kept too, since a cloud controller sets the external ones.
     """
     machine, most, ours = report.machine, report.settings.max_pods, ("InternalIP", "Hostname")
     capacity = {
@@ -146,18 +148,18 @@ def _allocatable(report: NodeReport, capacity: Mapping[str, str]) -> dict[str, s
 
 def _conditions(report: NodeReport, before: Obj, now: float) -> list[Obj]:
     known = {c["type"]: c for c in before.get("conditions") or ()}
-    said = []
+    entries = []
     for kind, (bad, good) in _PRESSURES.items():
         pressed = kind in report.pressures
         reason, words = bad if pressed else good
-        said.append((kind, str(pressed), f"KubeletHas{reason}", f"kubelet has {words}"))
+        entries.append((kind, str(pressed), f"KubeletHas{reason}", f"kubelet has {words}"))
     if report.complaints:
         message = f"[{', '.join(report.complaints)}]" if len(report.complaints) > 1 else report.complaints[0]
-        said.append(("Ready", "False", "KubeletNotReady", message))
+        entries.append(("Ready", "False", "KubeletNotReady", message))
     else:
-        said.append(("Ready", "True", "KubeletReady", "kubelet is posting ready status"))
+        entries.append(("Ready", "True", "KubeletReady", "kubelet is posting ready status"))
     when, conditions = timestamps.format(now), []
-    for kind, status, reason, message in said:
+    for kind, status, reason, message in entries:
         old = known.get(kind, {})
         since = old.get("lastTransitionTime") if old.get("status") == status else None
         times = {"lastHeartbeatTime": when, "lastTransitionTime": since or when}
@@ -166,20 +168,20 @@ def _conditions(report: NodeReport, before: Obj, now: float) -> list[Obj]:
 
 
 def image_list(images: Iterable[tuple[Sequence[str], int]]) -> list[Obj]:
-    """The images as (names, bytes), largest first, limited to the number that upstream reports."""
+    """Returns the images as (names, bytes), largest first, limited to the number that upstream reports."""
     ordered = sorted(images, key=lambda pair: -pair[1])
     return [{"names": list(names)[:MAX_NAMES], "sizeBytes": size} for names, size in ordered if names][:MAX_IMAGES]
 
 
 def told(status: Obj) -> Obj:
-    """The part that kubelets write, without the heartbeat times."""
+    """Returns the kubelet-owned part of a Node status without heartbeat times, for detecting changes."""
     own = [c for c in status.get("conditions") or () if c["type"] in (*_PRESSURES, "Ready")]
     conditions = [{k: v for k, v in c.items() if k != "lastHeartbeatTime"} for c in own]
     return {**status, "conditions": conditions, "volumesAttached": None}
 
 
 def status_patch(status: Obj, before: Obj) -> Obj:
-    """A strategic merge patch: conditions merge by type; addresses and images are replaced as a whole."""
+    """Returns a strategic merge patch: conditions merge by type; addresses and images are replaced as a whole."""
     patch = {key: value for key, value in status.items() if before.get(key) != value}
     if "volumesInUse" in before and "volumesInUse" not in status:
         patch["volumesInUse"] = None
@@ -192,7 +194,9 @@ def status_patch(status: Obj, before: Obj) -> Obj:
 
 
 def transitions(status: Obj, before: Obj) -> list[str]:
-    """The event reasons for our own conditions that have changed. A stored `status` also has what others wrote."""
+    """Returns the event reasons for our own conditions that have changed. A stored `status` also has what
+    others wrote.
+    """
     old = {c["type"]: c["status"] for c in before.get("conditions") or ()}
     reasons = []
     for condition in status["conditions"]:

@@ -1,4 +1,4 @@
-"""Watches the node's memory, disk and number of processes, and ends pods that use too much."""
+"""The eviction manager: monitors the node's memory, disk and PIDs, and evicts pods. Upstream: pkg/kubelet/eviction."""
 
 import asyncio
 import logging
@@ -29,13 +29,15 @@ CLEANING_SECONDS = 30
 
 
 class NodeGuard:
+    """Sets the node's pressure conditions, and evicts pods for node pressure or exceeded storage limits."""
+
     def __init__(self, agent: Agent, stats: Stats, tidy: Callable[[], Awaitable[None]]) -> None:
         """`tidy` removes files from the disk that no running pod needs."""
         self._agent, self._stats = agent, stats
         self._clock = agent.clock
         self._tidy = tidy
         self._pressure = Pressure(agent.settings.evictions)
-        #: The folder of the runtime's images, if it is on a disk of its own.
+        #: The directory of the runtime's images, if it is on a disk of its own.
         self._images: Path | None = None
         self._disks_known = False
 
@@ -60,7 +62,7 @@ class NodeGuard:
             await self._relieve(due, seen)
 
     def _observe(self) -> Observations:
-        """Blocking."""
+        """Measures all eviction signals. Blocks."""
         running, limit = process_count()
         nodefs = read_disk(self._agent.settings.root)
         imagefs = read_disk(self._images) if self._images is not None else nodefs
@@ -79,7 +81,7 @@ class NodeGuard:
         return seen
 
     async def _relieve(self, due: Sequence[Threshold], seen: Observations) -> None:
-        """Frees unused space first, and ends one pod if that is not enough."""
+        """Reclaims unused disk space first, and evicts one pod if that is not enough."""
         agent, signal = self._agent, SIGNALS[due[0].signal]
         text = f"Attempting to reclaim {signal.resource}"
         agent.event(WARNING, "EvictionThresholdMet", text)
@@ -130,8 +132,8 @@ class NodeGuard:
 
     async def _disk_use(self, pod: Pod, sample: Sample) -> DiskUse:
         layers = [(use.name, use.disk, use.inodes) for use in sample.containers if use.uid == pod.uid]
-        folder = self._agent.volumes.pod_dir(pod.uid)
-        return await asyncio.to_thread(pressure.measure, pod, folder, self._agent.settings.pod_log_dir, layers)
+        directory = self._agent.volumes.pod_dir(pod.uid)
+        return await asyncio.to_thread(pressure.measure, pod, directory, self._agent.settings.pod_log_dir, layers)
 
     def _end(self, pod: Pod, signal: str, verdict: PodFailure) -> None:
         worker = self._agent.fleet.workers.get(pod.uid)
@@ -143,7 +145,7 @@ class NodeGuard:
         worker.end(verdict)
 
     async def watch_storage(self) -> None:
-        """Ends pods that exceed their storage limits."""
+        """Evicts pods that exceed their ephemeral storage limits, until cancelled."""
         while True:
             await self._clock.sleep(STORAGE_PERIOD)
             limited = [pod for pod in self._agent.fleet.counted() if pressure.has_limits(pod)]

@@ -1,8 +1,7 @@
-"""Answers whether a port of this node is free, for Services of type LoadBalancer.
+"""Reports whether ports of this node are free, for Services of type LoadBalancer.
 
-Questions and answers are annotations of the Node (`kubeclient/agreements/host_ports.py`). A port in use is looked at
-again every `PERIOD` seconds, so that a Service gets it soon after it has become free. Without questions this costs
-nothing.
+Requests and results are Node annotations (`kubeclient/agreements/host_ports.py`). A port in use is rechecked every
+`PERIOD` seconds, so that a Service gets it soon after it is freed. Without requests this costs nothing.
 """
 
 import asyncio
@@ -39,7 +38,7 @@ class HostPorts:
         self._wake = asyncio.Event()
 
     def told(self, node: Obj | None) -> None:
-        """Called with each new state of the Node."""
+        """Reads port check requests from the annotations of an updated Node."""
         annotations = node["metadata"].get("annotations") or {} if node is not None else {}
         notes = host_ports.notes(annotations)
         if notes != self._notes:
@@ -47,7 +46,7 @@ class HostPorts:
             self._wake.set()
 
     async def run(self) -> None:
-        """Runs for ever; sleeps while all requested ports are free."""
+        """Checks the requested ports until cancelled; sleeps while all are free."""
         while True:
             are_free = all(note == FREE for note in self._notes.values())
             await wait_at_most(None if are_free else PERIOD, self._wake, self._clock)
@@ -75,12 +74,12 @@ class HostPorts:
         except failures() as error:
             log.warning("cannot say which ports are free, trying again in %.0f s: %s", PERIOD, error)
             return
-        # Remember the answers until the watch shows them: otherwise the same questions would be answered again at once.
+        # Cache the results until the watch shows them: otherwise the same questions would be answered again at once.
         self._notes = self._notes | changed
 
 
 def holder_of(port: Port, addresses: Iterable[str], pods: Iterable[Pod]) -> str:
-    """What uses a port of this node: a pod through its hostPort, or a program that listens. Blocks."""
+    """Returns what uses a port of this node: a pod through its hostPort, or a program that listens. Blocks."""
     for pod in pods:
         if any((one.protocol.lower(), one.hostPort) == port for one in host_ports_of(pod)):
             return f"pod {pod.metadata.namespace}/{pod.metadata.name}"

@@ -23,11 +23,13 @@ log = logging.getLogger(__name__)
 UNREADY_POLL = 0.2
 IMAGES_SECONDS = 60.0
 NETWORK_SECONDS = 30.0
-#: How long a runtime may stop answering, e.g. during a restart, before the node becomes NotReady.
+#: How long a runtime may stop responding, e.g. during a restart, before the node becomes NotReady.
 RUNTIME_PATIENCE = 30.0
 
 
 class NodeKeeper:
+    """Registers the Node, keeps its status up to date, and sets up the pod network for its podCIDR."""
+
     def __init__(self, agent: Agent, api: Api, port: Callable[[], int], on_node: Callable[[Obj | None], None]) -> None:
         """`port`: that of the HTTPS API. `on_node` is called with the new Node after each change."""
         self._agent, self._settings, self._state, self._runtime = agent, agent.settings, agent.state, agent.runtime
@@ -53,7 +55,7 @@ class NodeKeeper:
         agent.state.network_complaint = "the runtime has not been asked yet"
 
     async def run(self) -> None:
-        """Runs for ever: registers the node, then reports its status."""
+        """Runs until cancelled: registers the node, then reports its status."""
         self._agent.event(NORMAL, "Starting", "Starting kubelet.")
         if self._settings.pod_cidr:
             await self._set_network([self._settings.pod_cidr])
@@ -119,7 +121,9 @@ class NodeKeeper:
             log.debug("the runtime takes no podCIDR: %s", failure)
 
     async def keep_network(self) -> None:
-        """For ever. The pods' traffic is shut out when Docker is installed, or a firewall loaded anew."""
+        """Reapplies the pod network setup periodically: installing Docker or reloading a firewall blocks
+        pod traffic.
+        """
         while True:
             await self._clock.sleep(NETWORK_SECONDS)
             if self._prepared:
@@ -135,16 +139,16 @@ class NodeKeeper:
                 version = await self._runtime.version()
                 self._version = f"{version.runtime_name}://{version.runtime_version.partition('~')[0]}"
                 state.runtime_name = version.runtime_name
-            told = await self._runtime.status()
+            response = await self._runtime.status()
         except RuntimeFailure as failure:
             now = self._clock.monotonic()
             if self._answered_at is None or now - self._answered_at > RUNTIME_PATIENCE:
                 state.runtime_complaint = f"container runtime is down: {failure}"
             return
         self._answered_at = self._clock.monotonic()
-        state.handlers = {one.name: one.features for one in told.runtime_handlers}
-        state.strict_groups = told.features.supplemental_groups_policy
-        conditions = {one.type: one for one in told.status.conditions}
+        state.handlers = {one.name: one.features for one in response.runtime_handlers}
+        state.strict_groups = response.features.supplemental_groups_policy
+        conditions = {one.type: one for one in response.status.conditions}
         runtime, net = conditions.get("RuntimeReady"), conditions.get("NetworkReady")
         is_ready = runtime is not None and runtime.status
         state.runtime_complaint = "" if is_ready else "container runtime status check may not have completed yet"
@@ -242,11 +246,11 @@ class NodeKeeper:
                 self._agent.csi.reported(report.volumes)
                 return
             patch = document.status_patch(status, self._stored)
-            answer = await self._api.patch(node_path(self._settings.hostname, "status"), patch)
+            response = await self._api.patch(node_path(self._settings.hostname, "status"), patch)
         except failures(RuntimeFailure) as error:
             log.warning("cannot report the node's status: %s", error)
             return
-        self._stored, self._written = answer["status"], int(answer["metadata"]["resourceVersion"])
+        self._stored, self._written = response["status"], int(response["metadata"]["resourceVersion"])
         self._announce(status, self._status)
         self._state.allocatable = dict(status["allocatable"])
         self._status, self._reported_at = status, self._clock.monotonic()

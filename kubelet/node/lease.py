@@ -22,7 +22,7 @@ class NodeLease:
         self._lease: Obj | None = None
 
     async def run(self, node_uid: Callable[[], str]) -> None:
-        """Runs for ever. The Node owns the Lease; while there is no Node (""), nothing is renewed."""
+        """Renews the node's Lease until cancelled. Pauses while its owner, the Node, does not exist (UID "")."""
         delay = FIRST_DELAY
         while True:
             try:

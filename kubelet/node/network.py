@@ -26,7 +26,7 @@ SWITCHES_6 = {"net/ipv6/conf/all/forwarding": "1", "net/bridge/bridge-nf-call-ip
 
 
 def configuration(pod_cidrs: Sequence[str], addresses: Path) -> str:
-    """The CNI network list. `addresses` is the folder in which host-local records the pods' addresses."""
+    """Returns the CNI network list. `addresses` is the directory in which host-local records the pods' addresses."""
     versions = [ipaddress.ip_network(cidr).version for cidr in pod_cidrs]
     bridge = {
         "type": "bridge",
@@ -49,7 +49,7 @@ def configuration(pod_cidrs: Sequence[str], addresses: Path) -> str:
 
 @lru_cache
 def warn_once(text: str) -> None:
-    """The network is looked after again and again, and some hosts never allow it."""
+    """Logs a warning only once: network setup is repeated, and on some hosts it always fails."""
     log.warning(text)
 
 
@@ -81,9 +81,9 @@ async def allow_forwarding(cidrs: Sequence[str]) -> None:
             rule = (direction, cidr, "-m", "comment", "--comment", COMMENT, "-j", "ACCEPT")
             code, _ = await _run(tool, "-w", "-C", "FORWARD", *rule)
             if code != 0:
-                code, told = await _run(tool, "-w", "-I", "FORWARD", *rule)
+                code, output = await _run(tool, "-w", "-I", "FORWARD", *rule)
                 if code != 0:
-                    warn_once(f"cannot let the pods' traffic {direction} {cidr} pass: {told.strip()}")
+                    warn_once(f"cannot let the pods' traffic {direction} {cidr} pass: {output.strip()}")
 
 
 async def _run(*command: str) -> tuple[int, str]:
@@ -92,7 +92,7 @@ async def _run(*command: str) -> tuple[int, str]:
 
 
 async def prepare(pod_cidrs: Sequence[str], folder: Path | None, addresses: Path, cluster_cidrs: Sequence[str]) -> None:
-    """Idempotent."""
+    """Sets up the pod network: sysctls, CNI configuration, bridge and forwarding rules. Idempotent."""
     # The bridge's packet filter is a module on most kernels, and built in on some.
     if not Path("/proc/sys/net/bridge").exists() and (tool := shutil.which("modprobe")):  # noqa: ASYNC240
         await _run(tool, "br_netfilter")

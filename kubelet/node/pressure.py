@@ -1,6 +1,6 @@
-"""Decides when the node reports pressure, and when a pod must be ended: for it, or since it exceeds its limits of disk.
+"""Decides when the node reports pressure, and which pods to evict for node pressure or exceeded storage limits.
 
-`guard` measures and acts. Containers can write beyond their limits, so what they use is measured, too.
+`NodeGuard` measures and acts. Containers can write beyond their limits, so their disk usage is measured too.
 """
 
 from collections import Counter
@@ -22,7 +22,7 @@ Observations = Mapping[str, Observation]
 
 
 class Pressure:
-    """Remembers since when each resource is short. Call `look` regularly, every few seconds."""
+    """Tracks since when each eviction threshold has been met. Call `look` every few seconds."""
 
     def __init__(self, wanted: Evictions) -> None:
         self._thresholds = wanted.thresholds
@@ -32,7 +32,7 @@ class Pressure:
         self._last: dict[str, float] = {}
 
     def look(self, seen: Observations, now: float) -> list[Threshold]:
-        """Thresholds exceeded for longer than their grace period, memory first: a pod must be ended for each."""
+        """Returns the thresholds that require an eviction, having been met for their grace period; memory first."""
         met = [one for one in self._thresholds if _is_met(one, seen)]
         met += [one for one in self._due if one not in met and _is_met(one, seen, reclaimed=True)]
         self._since = {one: self._since.get(one, now) for one in met}
@@ -44,7 +44,7 @@ class Pressure:
         return tuple(kind for kind, at in self._last.items() if now - at < self._lasting)
 
     def is_over(self, seen: Observations) -> bool:
-        """Whether enough was freed without ending a pod."""
+        """Returns whether enough has been reclaimed that no eviction is needed."""
         return not any(_is_met(one, seen, reclaimed=True) for one in self._thresholds)
 
 
@@ -59,7 +59,7 @@ def _is_met(threshold: Threshold, seen: Observations, reclaimed: bool = False) -
 
 @dataclass(frozen=True, slots=True)
 class Use:
-    """The usage of one pod."""
+    """A pod's usage of one resource."""
 
     total: int = 0
     #: By container name, for the message.
@@ -67,10 +67,10 @@ class Use:
 
 
 def victim(pods: Iterable[Pod], resource: str, usage: Mapping[str, Use]) -> Pod | None:
-    """The pod to end. `usage` is by the pods' uids.
+    """Returns the pod to evict, or None. `usage` is keyed by pod UID.
 
-    Pods with unknown usage and those that use more than they requested go first, then those with lower priority, then
-    those that exceed their requests most. Critical pods are exempt.
+    Pods with unknown usage or usage above their requests rank first, then lower priority, then the largest excess over
+    requests. Critical pods are exempt.
     """
 
     def rank(pod: Pod) -> tuple[bool, bool, int, int]:
@@ -89,20 +89,21 @@ def victim(pods: Iterable[Pod], resource: str, usage: Mapping[str, Use]) -> Pod 
 
 
 def message(pod: Pod, due: Sequence[Threshold], resource: str, seen: Mapping[str, Observation], use: Use | None) -> str:
+    """Returns the status message for a node-pressure eviction."""
     text = f"The node was low on resource: {resource}. "
-    short = next((one for one in due if SIGNALS[one.signal].resource == resource and one.signal in seen), None)
-    if short is not None:
-        notation, found = SIGNALS[short.signal].notation, seen[short.signal]
-        wanted = Quantity.of(amount_of(short.amount, found.capacity), notation)
-        if not short.amount.endswith("%"):
-            wanted = Quantity.parse(short.amount)
+    threshold = next((one for one in due if SIGNALS[one.signal].resource == resource and one.signal in seen), None)
+    if threshold is not None:
+        notation, found = SIGNALS[threshold.signal].notation, seen[threshold.signal]
+        wanted = Quantity.of(amount_of(threshold.amount, found.capacity), notation)
+        if not threshold.amount.endswith("%"):
+            wanted = Quantity.parse(threshold.amount)
         text += f"Threshold quantity: {wanted}, available: {Quantity.of(found.available, notation)}. "
     if use is None or resource not in ("memory", "ephemeral-storage"):
         return text
     if resource == "memory" and pod.spec.resources is not None:
-        asked = (pod.spec.resources.requests or {}).get(resource)
-        if asked is not None:
-            text += _larger("Pod", pod.metadata.name, use.total, Quantity.parse(asked), resource)
+        pod_request = (pod.spec.resources.requests or {}).get(resource)
+        if pod_request is not None:
+            text += _larger("Pod", pod.metadata.name, use.total, Quantity.parse(pod_request), resource)
     for container in (*pod.spec.containers, *(pod.spec.initContainers or ())):
         request = Quantity.parse((container.resources.requests or {}).get(resource, "0"))
         used = use.containers.get(container.name)
@@ -121,7 +122,7 @@ RESOURCE = "ephemeral-storage"
 
 @dataclass(frozen=True, slots=True)
 class DiskUse:
-    """Bytes by name, and inodes. Containers' writable layers may be on another disk than the other files."""
+    """A pod's ephemeral storage usage, in bytes by name and in inodes. Writable layers may be on a separate disk."""
 
     #: emptyDir volumes on the disk.
     volumes: Mapping[str, int] = field(default_factory=dict)
@@ -146,16 +147,15 @@ class DiskUse:
 
 
 def has_limits(pod: Pod) -> bool:
-    """Whether the pod has any limit to check. Critical pods are exempt."""
+    """Returns whether a pod has an ephemeral storage or emptyDir size limit. Critical pods are exempt."""
     return not is_critical(pod) and (bool(_sizes(pod)) or RESOURCE in pod_total(pod, "limits"))
 
 
 def complaint(pod: Pod, use: DiskUse, layers_apart: bool = False) -> tuple[str, str]:
-    """The exceeded limit under its name in metrics, and the message for the pod's status; two empty texts if there is
-    none.
+    """Returns (eviction signal, status message) for the first exceeded storage limit; ("", "") if there is none.
 
-    `layers_apart`: writable layers are on a disk of their own. As in upstream, they then count for the pod's limit, but
-    not for those of single containers.
+    `layers_apart` means that writable layers are on a separate disk. As in upstream, they then count towards the pod's
+    limit, but not towards container limits.
     """
     for name, limit in _sizes(pod).items():
         if use.volumes.get(name, 0) > whole(limit):
@@ -180,7 +180,10 @@ def _sizes(pod: Pod) -> dict[str, Amount]:
 
 
 def measure(pod: Pod, pod_folder: Path, pod_logs: Path, layers: Iterable[tuple[str, int, int]]) -> DiskUse:
-    """`layers`: the writable layer of each container as (name, bytes, inodes). Blocks."""
+    """Measures a pod's ephemeral storage usage. Blocks.
+
+    `layers` holds each container's writable layer as (name, bytes, inodes).
+    """
     own = pod_folder / "volumes" / "kubernetes.io~empty-dir"
     on_disk = [v.name for v in pod.spec.volumes or () if v.emptyDir is not None and not v.emptyDir.medium]
     # What a container has mounted over its emptyDir is not on the node's disk, and may be unresponsive.

@@ -1,7 +1,7 @@
-"""Ends the pods in order before the machine goes down (KEP-2000); `shutdown_order.py` has the order.
+"""Graceful node shutdown (KEP-2000): terminates pods in the order given by `shutdown_order.py`.
 
-systemd-logind tells by D-Bus when that begins. Then it waits until the kubelet gives its inhibitor lock back, but not
-longer than its InhibitDelayMaxSec.
+systemd-logind signals a shutdown over D-Bus. It then waits for the kubelet to release its inhibitor lock, at most for
+InhibitDelayMaxSec.
 """
 
 import asyncio
@@ -26,12 +26,14 @@ TERMINATED = "Terminated", "Pod was terminated in response to imminent node shut
 
 
 class NodeShutdown:
+    """Holds a logind inhibitor lock, and terminates pods by priority when the machine shuts down."""
+
     def __init__(self, agent: Agent, logind_conf: Path = LOGIND_CONF) -> None:
         self._agent, self._clock, self._conf = agent, agent.clock, logind_conf
         self._periods = agent.settings.shutdown_periods
 
     async def run(self) -> None:
-        """For ever."""
+        """Handles logind's shutdown signals until cancelled, reconnecting after errors."""
         from dbus_fast import BusType  # few nodes need it
         from dbus_fast.aio import MessageBus
 
@@ -53,20 +55,20 @@ class NodeShutdown:
         if await logind.get_inhibit_delay_max_u_sec() < seconds * 1_000_000:
             await self._ask_for(seconds, logind, await _manager(bus, "systemd1"))
         self._agent.state.is_shutting_down = await logind.get_preparing_for_shutdown()  # since before a restart
-        said: asyncio.Queue[bool] = asyncio.Queue()
-        logind.on_prepare_for_shutdown(said.put_nowait)
+        signals: asyncio.Queue[bool] = asyncio.Queue()
+        logind.on_prepare_for_shutdown(signals.put_nowait)
         while True:
             lock = await logind.call_inhibit(
                 "shutdown", "kubelet", "Kubelet needs time to handle node shutdown", "delay"
             )
             try:
-                while not await said.get():
+                while not await signals.get():
                     pass
                 self._now(True, "Shutdown manager detected shutdown event")
                 await self.end_pods()
             finally:
                 os.close(lock)
-            while await said.get():
+            while await signals.get():
                 pass
             self._now(False, "Shutdown manager detected shutdown cancellation")
 

@@ -1,7 +1,7 @@
 """Runs a single probe: exec, httpGet, tcpSocket or grpc. Lifecycle hooks send their GET requests from here, too.
 
-Those do not verify certificates, and follow few redirects. The server is often a line of shell, which ends lines with a
-bare line feed; h11 accepts that.
+These requests do not verify certificates, and follow few redirects. The server is often a line of shell, which ends
+lines with a bare line feed; h11 accepts that.
 """
 
 import asyncio
@@ -41,7 +41,7 @@ class ProbeResponse:
 
 
 class NoAnswer(Exception):
-    """The text is that of upstream's kubelet."""
+    """An HTTP probe or hook got no usable response. The message matches upstream's."""
 
 
 class NotTLS(NoAnswer):
@@ -49,7 +49,7 @@ class NotTLS(NoAnswer):
 
 
 def resolve_port(port: int | str, container: Container) -> int:
-    """Raises ValueError if the container has no port of that name."""
+    """Resolves a numeric or named container port. Raises ValueError for an unknown name."""
     if isinstance(port, int) or port.isdigit():
         return int(port)
     for declared in container.ports or ():
@@ -68,7 +68,10 @@ def reason(error: OSError) -> str:
 async def send_get(
     action: HTTPGetAction, container: Container, pod_ip: str, *, agent: str, timeout: float | None = None
 ) -> ProbeResponse:
-    """Returns the last answer; follows redirects only on the same host. Raises NoAnswer, or ValueError for the port."""
+    """Sends an httpGet request and returns the final response, following only same-host redirects.
+
+    Raises `NoAnswer`, or ValueError for an unknown port.
+    """
     place = authority(action.host or pod_ip, resolve_port(action.port, container))
     url = f"{(action.scheme or 'HTTP').lower()}://{place}/{action.path.removeprefix('/').partition('#')[0]}"
     fields = header_fields(action.httpHeaders or (), agent)
@@ -78,21 +81,21 @@ async def send_get(
     try:
         async with asyncio.timeout(timeout):
             for _ in range(MAX_REQUESTS):
-                answer = await _ask(url, host, fields)
-                if answer.status not in REDIRECTS or not answer.location:
-                    return answer
-                target = urlsplit(urljoin(url, answer.location))
+                response = await _ask(url, host, fields)
+                if response.status not in REDIRECTS or not response.location:
+                    return response
+                target = urlsplit(urljoin(url, response.location))
                 if target.hostname != first.hostname:
-                    return answer
-                url, host = target.geturl(), "" if urlsplit(answer.location).scheme else given
+                    return response
+                url, host = target.geturl(), "" if urlsplit(response.location).scheme else given
     except TimeoutError:
         late = "context deadline exceeded (Client.Timeout exceeded while awaiting headers)"
         raise NoAnswer(f'Get "{url}": {late}') from None
-    raise NoAnswer(f'Get "{answer.location}": stopped after {MAX_REQUESTS} redirects')
+    raise NoAnswer(f'Get "{response.location}": stopped after {MAX_REQUESTS} redirects')
 
 
 def header_fields(given: Iterable[NameValue], agent: str) -> list[tuple[str, str]]:
-    """In the given order, with all values; an empty Accept or User-Agent removes the default one."""
+    """Returns a probe's request headers in order, with defaults. An empty Accept or User-Agent removes the default."""
     fields = [("-".join(word.capitalize() for word in header.name.split("-")), header.value) for header in given]
     for name, default in (("Accept", "*/*"), ("User-Agent", agent)):
         values = [value for other, value in fields if other == name]
@@ -105,7 +108,7 @@ def header_fields(given: Iterable[NameValue], agent: str) -> list[tuple[str, str
 
 
 async def _ask(url: str, host: str, fields: Iterable[tuple[str, str]]) -> ProbeResponse:
-    """Sends one request. Raises NoAnswer and TimeoutError."""
+    """Sends one request. Raises `NoAnswer` and TimeoutError."""
     parts = urlsplit(url)
     http = h11.Connection(h11.CLIENT, max_incomplete_event_size=HEAD_LIMIT)
     try:
@@ -137,7 +140,7 @@ async def _ask(url: str, host: str, fields: Iterable[tuple[str, str]]) -> ProbeR
 
 
 async def _read(http: h11.Connection, reader: asyncio.StreamReader) -> ProbeResponse:
-    """The final answer with the beginning of its body. Raises RemoteProtocolError and OSError."""
+    """The final response with the beginning of its body. Raises RemoteProtocolError and OSError."""
     status, location, body = 0, b"", b""
     while len(body) < BODY_LIMIT:
         event = http.next_event()
@@ -158,7 +161,7 @@ async def _read(http: h11.Connection, reader: asyncio.StreamReader) -> ProbeResp
 USER_AGENT = f"kube-probe/{RELEASE}"
 
 
-#: So often a probe is tried that could not be made at all.
+#: The number of attempts for a probe that could not be executed.
 TRIES = 3
 
 
@@ -179,6 +182,7 @@ class ProbeTarget:
 
 
 async def check(probe: Probe, target: ProbeTarget, runtime: CriClient) -> Outcome:
+    """Runs one probe, with retries if it could not be executed at all."""
     for _ in range(TRIES):
         outcome = await _check(probe, target, runtime)
         if outcome.ok is not None:
@@ -232,31 +236,31 @@ async def check_tcp(action: TCPSocketAction, target: ProbeTarget, timeout: float
 
 async def check_http(action: HTTPGetAction, target: ProbeTarget, timeout: float) -> Outcome:
     try:
-        answer = await send_get(action, target.container, target.pod_ip, agent=USER_AGENT, timeout=timeout)
+        response = await send_get(action, target.container, target.pod_ip, agent=USER_AGENT, timeout=timeout)
     except NoAnswer as error:
         return Outcome(False, str(error))
     except ValueError as error:
         return Outcome(None, str(error))
-    if 200 <= answer.status < 300:
-        return Outcome(True, answer.body)
-    if 300 <= answer.status < 400:
-        # A redirect to another host counts as a success: the server was able to answer.
-        return Outcome(True, f"Probe terminated redirects, Response body: {answer.body}", warning=True)
-    return Outcome(False, f"HTTP probe failed with statuscode: {answer.status}")
+    if 200 <= response.status < 300:
+        return Outcome(True, response.body)
+    if 300 <= response.status < 400:
+        # A redirect to another host counts as a success: the server was able to respond.
+        return Outcome(True, f"Probe terminated redirects, Response body: {response.body}", warning=True)
+    return Outcome(False, f"HTTP probe failed with statuscode: {response.status}")
 
 
 async def check_grpc(action: GRPCAction, host: str, timeout: float) -> Outcome:
-    """https://github.com/grpc/grpc/blob/master/doc/health-checking.md"""
+    """Runs a gRPC probe: https://github.com/grpc/grpc/blob/master/doc/health-checking.md"""
     address = authority(host, action.port)
     channel = Http2Channel(address, max_message_bytes=BODY_LIMIT)
     service, request = health.DESCRIPTOR.services_by_name["Health"], health.HealthCheckRequest(service=action.service)
     try:
-        answer: health.HealthCheckResponse = await channel.unary(service, "Check", request, timeout=timeout)
+        response: health.HealthCheckResponse = await channel.unary(service, "Check", request, timeout=timeout)
     except RpcError as error:
         return Outcome(False, f"the health check of {address} failed: {error.message}")
     finally:
         await channel.close()
-    if answer.status == health.HealthCheckResponse.SERVING:
+    if response.status == health.HealthCheckResponse.SERVING:
         return Outcome(True, "service healthy")
-    name = health.HealthCheckResponse.ServingStatus.Name(answer.status)
+    name = health.HealthCheckResponse.ServingStatus.Name(response.status)
     return Outcome(False, f'service unhealthy (responded with "{name}")')

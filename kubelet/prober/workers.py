@@ -65,6 +65,8 @@ class ProbeState:
 
 
 class Prober:
+    """Runs the startup, liveness and readiness probes of all running containers."""
+
     def __init__(self, check: Check, events: Events, clock: Clock, changed: Callable[[str], None]) -> None:
         self._check, self._events, self._clock, self._changed = check, events, clock, changed
         #: By the pod's uid and the container's id.
@@ -103,7 +105,7 @@ class Prober:
         )
 
     def totals(self) -> Iterator[tuple[tuple[str, ...], int]]:
-        """For each running probe (kind, result, container, pod, namespace, uid), and how often it had this result."""
+        """Yields ((probe type, result, container, pod, namespace, UID), count) for all running probes."""
         for pod in self._pods.values():
             for probes in pod.values():
                 for kind, state in probes.items():
@@ -144,13 +146,13 @@ class Prober:
         while not state.settled:
             began = self._clock.monotonic()
             outcome = await self._check(state.probe, target)
-            said = "warning" if outcome.warning else "" if outcome.ok else "failed"
+            description = "warning" if outcome.warning else "" if outcome.ok else "failed"
             if outcome.ok is None:
-                said = "errored and resulted in unknown state"
-            if said:
-                reason, text = "ProbeWarning" if outcome.ok else "Unhealthy", f"{state.kind} probe {said}"
-                about = pod_reference(pod, target.container)
-                self._events.event(about, WARNING, reason, f"{text}: {outcome.output}")
+                description = "errored and resulted in unknown state"
+            if description:
+                reason, text = "ProbeWarning" if outcome.ok else "Unhealthy", f"{state.kind} probe {description}"
+                reference = pod_reference(pod, target.container)
+                self._events.event(reference, WARNING, reason, f"{text}: {outcome.output}")
             if outcome.ok is not None:
                 state.counts["successful" if outcome.ok else "failed"] += 1
                 if state.observe(outcome.ok):

@@ -1,4 +1,4 @@
-"""The routes of the HTTPS API: logs, streams, pods, statistics. `front` has authorised the request already."""
+"""The routes of the kubelet API: logs, streams, pods, stats. `Guard` has already authorized the request."""
 
 import asyncio
 import os
@@ -31,7 +31,7 @@ from skiff_pb.cri import runtime_pb2 as cri
 
 
 def api(agent: Agent, stats: Stats, started: float) -> FastAPI:
-    """The application behind `front`, which handles health and authentication."""
+    """Builds the FastAPI application of the kubelet API. Health checks and authentication happen in front of it."""
     app = plain_app("kubelet")
     _pod_routes(app, agent)
     heard = Heard(agent.clock)
@@ -43,7 +43,7 @@ def api(agent: Agent, stats: Stats, started: float) -> FastAPI:
 
     @app.exception_handler(404)
     async def missing(request: Request, error: Exception) -> Response:
-        """Upstream's text depends on whether the path begins like one of its own."""
+        """Returns 404 with upstream's text, which depends on whether the path prefix is known."""
         return refusal(404, "404: Page Not Found" if request.url.path.split("/")[1] in parts else NOT_FOUND)
 
     @app.exception_handler(KubeletError)
@@ -87,10 +87,12 @@ def _pod_routes(app: FastAPI, agent: Agent) -> None:
 
     @app.get("/configz")
     async def configuration() -> Response:
-        """As upstream's file has it, whose fields `config.yaml` connects with our settings."""
+        """Returns the settings as a KubeletConfiguration; `config.yaml` maps its fields to our settings."""
         settings, schema = agent.settings, await asyncio.to_thread(CONFIGURATION.read_bytes)
         known = yaml_body.parse(schema)[0]
-        named = {one: said.get("flag", "").replace("-", "_") for one, said in known["properties"].items()}
+        named = {
+            one: field_schema.get("flag", "").replace("-", "_") for one, field_schema in known["properties"].items()
+        }
         config = {one: getattr(settings, name) for one, name in named.items() if hasattr(settings, name or "-")}
         config = {one: format_duration(value) if type(value) is float else value for one, value in config.items()}
         config |= {"kind": known["kind"], "apiVersion": known["apiVersion"], "evictionHard": settings.evictions.hard}
@@ -101,9 +103,9 @@ def _pod_routes(app: FastAPI, agent: Agent) -> None:
 
     @app.get("/images/{image:path}")
     async def read_image(image: str, digest: str = "", offset: int = 0) -> Response:
-        """For other nodes: an image that no registry has."""
+        """Serves a locally loaded image, which no registry has, to other nodes."""
         parts = agent.runtime.read_image(image, digest, offset)
-        first = await anext(parts, None)  # A refusal must come before the answer begins.
+        first = await anext(parts, None)  # An error must come before the response begins.
 
         async def body() -> AsyncIterator[bytes]:
             yield first.data if first is not None else b""
@@ -126,8 +128,8 @@ def _stream_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
 
     async def execute(request: Request, namespace: str, pod: str, container: str, uid: str = "") -> Response:
         seen = _running(_find(agent, namespace, pod, uid), container)
-        asked = request.query_params
-        wanted = cri.ExecRequest(container_id=seen.id, cmd=asked.getlist("command"), **_streams(asked))
+        params = request.query_params
+        wanted = cri.ExecRequest(container_id=seen.id, cmd=params.getlist("command"), **_streams(params))
         return await joined(request, lambda: agent.runtime.exec_url(wanted))
 
     async def attach(request: Request, namespace: str, pod: str, container: str, uid: str = "") -> Response:
@@ -166,7 +168,7 @@ def _stream_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
 
 
 def _streams(asked: Mapping[str, str]) -> dict[str, bool]:
-    """Accepts the apiserver's parameter names and those of the API. Raises Refused if no stream is requested."""
+    """Accepts the apiserver's parameter names and those of the API. Raises KubeletError if no stream is requested."""
 
     def on(*names: str) -> bool:
         return any(asked.get(name) in ("1", "true") for name in names)
@@ -207,7 +209,7 @@ def _log_routes(app: FastAPI, agent: Agent, heard: Heard) -> None:
 
 
 def log_source(worker: PodWorker, container: str, previous: bool) -> ContainerSeen:
-    """The container attempt whose log is requested."""
+    """Returns the container attempt whose log is requested."""
     name = worker.pod.metadata.name
     attempts = [c for c in worker.seen.attempts(container) if c.log_path]
     if previous:

@@ -1,4 +1,4 @@
-"""The answer of /metrics/cadvisor: the names and labels of cAdvisor, as far as dashboards and alerts use them."""
+"""Renders /metrics/cadvisor: the subset of cAdvisor's metrics and labels that dashboards and alerts use."""
 
 import os
 from collections.abc import Callable, Iterable, Sequence
@@ -12,13 +12,13 @@ from kubelet.server.stats import Sample, Usage
 from kubelet.sync.worker import PodWorker
 
 _LABELS = ("container", "id", "image", "name", "namespace", "pod")
-#: What cAdvisor calls the image of a pod's sandbox depends on the runtime. Queries only ask that there is one.
+#: What cAdvisor calls the image of a pod's sandbox depends on the runtime. Queries only require that there is one.
 _SANDBOX_IMAGE = "pause"
 
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """A container, or the whole node."""
+    """The labels and statistics of one container, or of the whole node."""
 
     labels: str
     use: Usage
@@ -43,14 +43,14 @@ _VALUES: tuple[tuple[str, str, Callable[[Row], float]], ...] = (
     ("container_spec_memory_limit_bytes", "gauge", lambda row: row.counted.memory_limit),
     ("container_start_time_seconds", "gauge", lambda row: row.use.started),
 )
-#: Those that only exist for containers with a CPU limit.
+#: Metrics that only exist for containers with a CPU limit.
 _LIMITED = ("container_cpu_cfs_", "container_spec_cpu_quota")
 
 
 def cadvisor_metrics(
     sample: Sample, workers: Sequence[PodWorker], cgroups: CgroupTree, root: str, machine: Machine
 ) -> str:
-    """`root`: the cgroup of all pods. Blocks on a few files for each container."""
+    """Renders /metrics/cadvisor. `root` is the kubepods cgroup. Blocks on a few files per container."""
     paths = {worker.pod.uid: pod_cgroup_path(worker.pod, root) for worker in workers}
     images = {
         (one.pod.uid, container.name): container.image for one in workers for container in one.pod.all_containers()
@@ -74,7 +74,7 @@ def cadvisor_metrics(
 
 
 def pod_links(sample: Sample, workers: Iterable[PodWorker], cgroups: CgroupTree, root: str) -> dict[str, Links]:
-    """The networks of pods by uid; those that use the node's own are left out. Blocks."""
+    """Returns network interface statistics by pod UID, except for hostNetwork pods. Blocks."""
     running = {use.uid: use.id for use in sample.containers}  # all containers of a pod share one network
     found = {}
     for worker in workers:

@@ -1,4 +1,4 @@
-"""Health, authentication and authorisation, in plain ASGI: only the first page imports `app` with its framework."""
+"""Health checks, authentication and authorization in plain ASGI. FastAPI is imported on the first API request."""
 
 import asyncio
 from typing import Any
@@ -18,7 +18,7 @@ VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"
 
 
 def subresources(path: str) -> list[str]:
-    """Any of these permissions is enough; they are checked in this order."""
+    """Returns the Node subresources that authorize a path, in the order of checking. Any one is sufficient."""
     first = path.removeprefix("/").partition("/")[0]
     if first in _SUBRESOURCES:
         return [_SUBRESOURCES[first]]
@@ -30,7 +30,7 @@ HEALTH_PATHS = ("/healthz", *(f"/healthz/{name}" for name in CHECKS))
 
 
 class HealthApp:
-    """The plain port for health checks on the node itself, and the same paths of the HTTPS API."""
+    """Serves /healthz, both on the local plain HTTP port and on the HTTPS API."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
@@ -71,7 +71,7 @@ class Pages:
                 self._app = await asyncio.to_thread(self._make)
         path = scope["path"]
         if path.endswith("/") and not path.startswith("/logs/"):
-            # Upstream's kubelet ignores a slash at the end, except in a folder of logs.
+            # Upstream's kubelet ignores a slash at the end, except in a directory of logs.
             scope = {**scope, "path": path.rstrip("/") or "/"}
         await self._app(scope, receive, send)
 
@@ -85,9 +85,9 @@ class Guard:
     async def __call__(self, scope: Any, receive: Any, send: Any) -> None:
         if scope["type"] != "http":
             return
-        refusal = await self._refusal(scope)
-        if refusal is not None:
-            await answer(send, *refusal)
+        denial = await self._refusal(scope)
+        if denial is not None:
+            await answer(send, *denial)
         else:
             await self._app(scope, receive, send)
 

@@ -1,4 +1,4 @@
-"""The state of the node's pods and volumes as metrics, looked up when somebody asks."""
+"""Gauges for the node's pods and volumes, computed at scrape time."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -18,7 +18,10 @@ from kubelet.volumes.usage import VolumeUse
 
 
 def gauges(agent: Agent, workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeUse]) -> str:
-    """`uses`: of the pods' volumes, by the pod's uid and the volume's name. Blocks: reads certificates."""
+    """Renders the pod, volume and certificate gauges. Blocks to read certificates.
+
+    `uses` holds volume statistics by (pod UID, volume name).
+    """
     families = [*_pods(agent, workers), *_volumes(agent, workers), *_claims(workers, uses), *_certificates(agent)]
     return "".join(family.text() for family in families)
 
@@ -94,7 +97,7 @@ def _claims(workers: Sequence[PodWorker], uses: Mapping[tuple[str, str], VolumeU
 
 
 def _certificates(agent: Agent) -> Iterator[Family]:
-    """Also for those that `skiff` renews, on masters: alerts shall warn of them, too."""
+    """Yields certificate TTL gauges, also for certificates that `skiff` renews on control-plane nodes, for alerts."""
     settings, found = agent.settings, {}
     with suppress(KubeConfigError):
         found["client"] = KubeConfig.load(settings.kubeconfig).client_certificate

@@ -31,7 +31,7 @@ class LogOptions:
 
 
 class KubeletError(Exception):
-    """An error answer with the text for the client."""
+    """An HTTP error response: status code and message."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -39,7 +39,10 @@ class KubeletError(Exception):
 
 
 def log_options(asked: Mapping[str, str], now: float) -> LogOptions:
-    """Raises KubeletError, with 422 for numbers that are too small, as the apiserver's validation does."""
+    """Parses the query of a log request.
+
+    Raises KubeletError; as in the apiserver's validation, numbers that are too small get 422.
+    """
 
     def read(name: str, kind: Callable[[str], float]) -> float | None:
         text = asked.get(name)
@@ -67,7 +70,7 @@ def log_options(asked: Mapping[str, str], now: float) -> LogOptions:
 
 
 def tail_offset(file: BinaryIO, lines: int) -> int:
-    """The position of the last `lines` lines, searched from the end of the file."""
+    """Returns the position of the last `lines` lines, searched from the end of the file."""
     end = file.seek(0, 2)
     position, found = end, 0
     while position > 0:
@@ -119,7 +122,7 @@ class LineFilter:
 
 
 def open_log(path: Path) -> BinaryIO:
-    """Never follows links: a pod that may write into the logs' folder could otherwise show any file of the host."""
+    """Opens a log without following symlinks: a pod that can write to the log directory could expose host files."""
     return os.fdopen(open_own(path, OWN_PARTS, os.O_RDONLY | os.O_NONBLOCK), "rb")
 
 
@@ -132,9 +135,10 @@ def has_log(path: Path) -> bool:
 
 
 class Heard:
-    """How far the logs of containers were read shortly before an attach. `kubectl run -i` reads the log and then
-    attaches, and would print early output twice. The kubelet cannot tell clients apart: if somebody else has read the
-    log in these seconds, early output is missing.
+    """Caches how far each container's log was read shortly before an attach.
+
+    `kubectl run -i` reads the log and then attaches, and would print early output twice. The kubelet cannot tell
+    clients apart: if another client read the log in these seconds, early output is missing.
     """
 
     def __init__(self, clock: Clock) -> None:
@@ -147,7 +151,7 @@ class Heard:
         self._known[container] = (now + HEARD_SECONDS, position)
 
     def query(self, container: str) -> str:
-        """The query for the URL of an attach, with the length of the log that the client has read."""
+        """Returns the query for the URL of an attach, with the length of the log that the client has read."""
         until, position = self._known.pop(container, (0.0, 0))
         return f"?heard={position}" if until > self._clock.monotonic() else ""
 
@@ -155,7 +159,7 @@ class Heard:
 async def read_log(
     path: Path, options: LogOptions, clock: Clock, runs: Callable[[], bool], told: Callable[[int], None] | None = None
 ) -> AsyncIterator[bytes]:
-    """With `follow` until the container has ended. At the end it calls `told` with the position in the file."""
+    """Streams a container log, with `follow` until the container exits. Finally calls `told` with the file offset."""
     chosen = LineFilter(options)
     file: BinaryIO = await asyncio.to_thread(open_log, path)
     successor: BinaryIO | None = None

@@ -22,7 +22,7 @@ Rate = Callable[[str, float], float]
 
 @dataclass(frozen=True, slots=True)
 class Usage:
-    """By a container, a process of the node itself, or the whole node. Only containers have an id and a pod."""
+    """The resource usage of a container, a system process or the whole node. Only containers have an ID and a pod."""
 
     id: str = ""
     name: str = ""
@@ -51,11 +51,13 @@ class Sample:
     node_available: int = 0
     disk: Disk = field(default_factory=lambda: Disk(0, 0, 0, 0))
     images_disk: int = 0
-    #: `kubelet`, and `runtime` for the process that answers its calls.
+    #: `kubelet`, and `runtime` for the process that serves its calls.
     services: tuple[Usage, ...] = ()
 
 
 class Stats:
+    """Samples the CPU, memory and disk usage of containers and the node on demand."""
+
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
         self._clock = agent.clock
@@ -64,7 +66,9 @@ class Stats:
         self._measuring: asyncio.Future[Sample] | None = None
 
     async def sample(self) -> Sample:
-        """All who ask during a measurement get its result, also if it fails, and so do those who ask soon after it."""
+        """Returns current resource usage. Concurrent callers share one measurement or its error; results are cached
+        briefly.
+        """
         if self._measuring is None:
             if self._last is not None and self._clock.monotonic() - self._ended_at < FRESH_SECONDS:
                 return self._last
@@ -148,7 +152,7 @@ def _use(stats: cri.ContainerStats, started: float, rate: Rate) -> Usage:
 
 
 def resource_metrics(sample: Sample) -> str:
-    """The answer of /metrics/resource, which metrics-server reads."""
+    """Renders /metrics/resource, which metrics-server scrapes."""
     pods: dict[str, list[Usage]] = {}
     for use in sample.containers:
         pods.setdefault(labelled(("namespace", "pod"), (use.namespace, use.pod)), []).append(use)

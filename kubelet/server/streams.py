@@ -15,7 +15,10 @@ _DROPPED = {b"host", b"authorization", b"content-length"}
 
 
 async def join(client: Upgrade, method: str, url: str, headers: Iterable[tuple[bytes, bytes]]) -> None:
-    """Returns when the session has ended. Raises OSError, with nothing answered yet, if the runtime is not there."""
+    """Proxies an upgraded connection to the runtime's streaming URL until the session ends.
+
+    Raises OSError, before any response is sent, if the runtime is unreachable.
+    """
     parts = urlsplit(url)
     async with asyncio.timeout(CONNECT_SECONDS):
         runtime = await dial(parts.hostname or "localhost", parts.port or 80)

@@ -1,4 +1,4 @@
-"""The answer of /stats/summary: what the node, its pods, containers and volumes use (upstream: stats/v1alpha1)."""
+"""Builds /stats/summary: resource usage of the node, pods, containers and volumes (upstream: stats/v1alpha1)."""
 
 from collections.abc import Mapping
 
@@ -11,7 +11,7 @@ from kubelet.volumes.usage import VolumeUse
 
 
 def volume_stats(pod: Pod, uses: Mapping[tuple[str, str], VolumeUse]) -> list[Obj]:
-    """`uses` has each volume's use, by the pod's uid and the volume's name."""
+    """Returns a pod's VolumeStats entries. `uses` is keyed by (pod UID, volume name)."""
     found: list[Obj] = []
     for volume in pod.spec.volumes or ():
         use = uses.get((pod.uid, volume.name))
@@ -42,7 +42,10 @@ def network_stats(links: Links, at: float) -> Obj:
 def summary(
     sample: Sample, node: str, started: float, volumes: Mapping[str, list[Obj]], networks: Mapping[str, Links]
 ) -> Obj:
-    """`volumes`: the `volume_stats` of pods by their uids. `networks`: also by uid; the node's has no name."""
+    """Builds the /stats/summary response.
+
+    `volumes` (from `volume_stats`) and `networks` are keyed by pod UID; the node's network has the key "".
+    """
     stamp = timestamps.format(sample.at)
     disk, node_use = sample.disk, sample.node
     fs = _filesystem(

@@ -1,4 +1,4 @@
 """Runs pods. `plan`, `status`, `conditions`, `admit` and `backoff` are pure and decide; the other modules act.
 
-`fleet` has a `worker` for each pod; a worker gets a plan from `plan`, and `executor`, `launch` and `stop` carry it out.
+`PodFleet` has a `PodWorker` for each pod. A worker gets a plan from `plan`; `executor`, `launch` and `stop` execute it.
 """

@@ -1,7 +1,7 @@
-"""Decides whether a pod may run on this node, once, before its first sandbox; and when the node ends one. Pure.
+"""Kubelet pod admission, run once before a pod's first sandbox; also preemption and active deadlines. Pure.
 
-For most pods the scheduler has checked this already; this check is for pods that were bound by hand, static pods, and
-races. A refused pod gets the phase Failed, with upstream's reasons and messages.
+The scheduler has already checked most pods. This catches manually bound pods, static pods and races. A rejected pod
+gets phase Failed, with upstream's reasons and messages.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -22,7 +22,7 @@ from kubelet.pod import Amount, Pod, Port
 
 @dataclass(frozen=True, slots=True)
 class PodFailure:
-    """The pod stays in the API as Failed, with this reason and message."""
+    """Why the kubelet rejects or terminates a pod. The pod stays in the API as Failed, with this reason and message."""
 
     reason: str
     message: str
@@ -51,7 +51,7 @@ class NodeOffer:
 
 
 def admit(pod: Pod, others: Iterable[Pod], node: NodeOffer) -> PodFailure | None:
-    """`others` are the pods that were admitted before and have not finished."""
+    """Returns why a pod is rejected, or None to admit it. `others` are the admitted pods that have not terminated."""
     wanted_os = (pod.spec.nodeSelector or {}).get("kubernetes.io/os")
     if wanted_os is not None and wanted_os != node.labels.get("kubernetes.io/os", "linux"):
         return PodFailure(
@@ -95,12 +95,12 @@ def _unprotected(pod: Pod, node: NodeOffer) -> PodFailure | None:
 
 
 def pod_requests(pod: Pod) -> Amounts:
-    """The apiserver has copied limits to missing requests already."""
+    """Returns a pod's effective requests. The apiserver has already defaulted missing requests to the limits."""
     return pod_total(pod, "requests")
 
 
 def lack_of_resources(pod: Pod, used: Amounts, count: int, node: NodeOffer) -> PodFailure | None:
-    """Why the pod has no room beside `count` others, which request `used` together; None if it has."""
+    """Returns an OutOf… rejection if a pod does not fit alongside `count` pods that request `used`; otherwise None."""
     offered, used = {"pods": 110, **node.allocatable}, {**used, "pods": Quantity.of(count)}
     claimed = {resource for _, resource in pod.claimed}
     for name, wanted in ({"pods": Quantity.of(1)} | pod_requests(pod)).items():
@@ -111,27 +111,30 @@ def lack_of_resources(pod: Pod, used: Amounts, count: int, node: NodeOffer) -> P
         have, taken = Quantity.parse(offered.get(name, 0)), used.get(name, ZERO)
         if wanted > have - taken:
             numbers = [one.milli_value() if name == "cpu" else one.value() for one in (wanted, taken, have)]
-            told = "Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}".format(name, *numbers)
-            return PodFailure(f"OutOf{name}", told)
+            message = "Node didn't have enough resource: {}, requested: {}, used: {}, capacity: {}".format(
+                name, *numbers
+            )
+            return PodFailure(f"OutOf{name}", message)
     return None
 
 
 def victims(pod: Pod, others: Sequence[Pod], node: NodeOffer) -> list[Pod]:
-    """The pods that end for a critical one that the node has no room for: BestEffort ones first and Guaranteed ones
-    last, then as few as possible with the least requests. Empty if the end of all of them would not be enough.
+    """Returns the pods to preempt so that a critical pod fits; empty if preempting all would not suffice.
+
+    Prefers BestEffort pods and takes Guaranteed pods last, then as few pods as possible with the smallest requests.
     """
-    asks = {one.uid: pod_requests(one) for one in others}
+    requests = {one.uid: pod_requests(one) for one in others}
 
     def fits(ended: Sequence[Pod]) -> bool:
         gone = {one.uid for one in ended}
-        used = together((amounts for uid, amounts in asks.items() if uid not in gone), ())
+        used = together((amounts for uid, amounts in requests.items() if uid not in gone), ())
         return lack_of_resources(pod, used, len(others) - len(ended), node) is None
 
     def is_less(one: Pod) -> bool:
         return not is_critical(one) or (one.spec.priority is not None and one.spec.priority < (pod.spec.priority or 0))
 
     small_first = sorted(
-        filter(is_less, others), key=lambda one: [asks[one.uid].get(n, ZERO) for n in ("memory", "cpu")]
+        filter(is_less, others), key=lambda one: [requests[one.uid].get(n, ZERO) for n in ("memory", "cpu")]
     )
     found = []
     for order in (small_first[::-1], small_first):  # spares each one that need not end
@@ -186,13 +189,13 @@ PAST_DEADLINE = PodFailure("DeadlineExceeded", "Pod was active on the node longe
 
 
 def deadline(pod: Pod, status: Obj) -> float | None:
-    """When the pod's activeDeadlineSeconds are over; None without this limit or before the pod has started."""
+    """Returns when the pod's activeDeadlineSeconds are over; None without this limit or before the pod has started."""
     limit, started = pod.spec.activeDeadlineSeconds, status.get("startTime")
     return None if limit is None or not started else timestamps.parse(started) + limit
 
 
 def refused_status(pod: Pod, refusal: PodFailure, now: float) -> Obj:
-    """The status of a pod that never had a container."""
+    """Returns the Failed status of a pod that was rejected before it had a container."""
     status: Obj = {
         "phase": "Failed",
         "reason": refusal.reason,

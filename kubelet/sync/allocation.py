@@ -1,4 +1,7 @@
-"""The resources that the node gives to its pods; a resize waits for room. A new kubelet takes them from statuses."""
+"""Tracks the resources allocated to pods, for in-place resize. A resize is deferred until it fits the node.
+
+After a restart, the kubelet restores allocations from pod statuses.
+"""
 
 import json
 import math
@@ -17,7 +20,9 @@ from kubelet.sync.admit import NodeOffer, PodFailure, lack_of_resources, pod_req
 
 
 class Allocation:
-    """For one pod. `pod` is the pod with the resources that the node has given to it; all others act on it."""
+    """A pod's desired and allocated resources. `pod` carries the allocated resources, and other
+    components act on it.
+    """
 
     def __init__(self, pod: Pod) -> None:
         #: The pod as it is in the API.
@@ -32,16 +37,20 @@ class Allocation:
 
     @property
     def is_due(self) -> bool:
-        """Whether the pod shall have other resources."""
+        """Whether the desired resources differ from the allocated resources."""
         return self.wanted is not self.pod
 
     @property
     def is_untried(self) -> bool:
-        """Whether the pod shall have other resources, and nobody has looked yet whether there is room for them."""
+        """Whether a resize is requested and has not been evaluated yet."""
         return self.is_due and (self.pending is None or self.wanted.metadata.generation != self._generation)
 
     def update(self, pod: Pod, *, admitted: bool) -> None:
-        """A new pod may ask for anything until it is admitted; one from before our start keeps what its status says."""
+        """Records a new version of the pod.
+
+        Until it is admitted, a new pod gets whatever it requests. A pod from before a kubelet restart keeps the
+        resources in its status.
+        """
         before, self.wanted = self.pod, pod
         members = {container.name: container.resources for container in before.lasting}
         self.pod = _with_resources(pod, *((members, before.spec.resources) if admitted else _told(pod)))
@@ -49,7 +58,7 @@ class Allocation:
             self.pending, self.since = None, math.inf
 
     def has_completed(self, before: Obj, after: Obj) -> bool:
-        """Whether a resize was under way at the time of the pod's last status, and is not in the next one."""
+        """Returns whether a resize was under way at the time of the pod's last status, and is not in the next one."""
         was, is_now = (condition({"status": one}, "PodResizeInProgress") for one in (before, after))
         if is_now or not (was or self._granted):
             return False
@@ -61,7 +70,7 @@ class Allocation:
         events.event(pod_reference(self.pod), NORMAL, "ResizeStarted", f"Pod resize started: {summary(self.pod)}")
 
     def defer(self, refusal: PodFailure, now: float, events: Events) -> bool:
-        """Returns whether the status has to change."""
+        """Marks the resize as Deferred or Infeasible. Returns whether the pod's status must change."""
         is_new = self.is_untried
         reason = "Infeasible" if refusal.reason == "Infeasible" else "Deferred"
         before, self.pending = self.pending, (reason, refusal.message)
@@ -74,14 +83,14 @@ class Allocation:
 
     @property
     def urgency(self) -> tuple[bool, int, bool, float]:
-        """Resizes are tried in this order: those that ask for no more, by priority and QoS class, by waiting time."""
+        """The sort key for pending resizes: non-increasing first, then by priority, QoS class and waiting time."""
         now, then = pod_requests(self.pod), pod_requests(self.wanted)
         grows = any(then.get(name, ZERO) > now.get(name, ZERO) for name in ("cpu", "memory"))
         return grows, -(self.wanted.spec.priority or 0), qos_class(self.wanted) != "Guaranteed", self.since
 
 
 class Room:
-    """The resources of the node, and what its pods have of them. Adds them up only once, for all resizes that wait."""
+    """The node's allocatable resources and its pods' requests, summed once for all pending resizes."""
 
     def __init__(self, pods: Iterable[Pod], node: NodeOffer) -> None:
         self._node = node
@@ -89,46 +98,46 @@ class Room:
         self._used = together(self._requests.values(), ())
 
     def give(self, pod: Pod) -> PodFailure | None:
-        """Gives one of the pods what it requests now, in place of what it had. Changes nothing if it is refused."""
+        """Replaces a pod's reservation with its new requests. If they do not fit, changes nothing and returns why."""
         had = self._requests[pod.uid]
         if self._node.static_cpus and qos_class(pod) == "Guaranteed" and pod_requests(pod).get("cpu") != had.get("cpu"):
             text = 'Resize is infeasible for Guaranteed Pods alongside CPU Manager policy "static"'
             return PodFailure("Infeasible", text)
         others = {name: amount - had.get(name, ZERO) for name, amount in self._used.items()}
-        refusal = lack_of_resources(pod, others, len(self._requests) - 1, self._node)
-        if refusal is None:
+        rejection = lack_of_resources(pod, others, len(self._requests) - 1, self._node)
+        if rejection is None:
             self._requests[pod.uid] = pod_requests(pod)
             self._used = together((others, self._requests[pod.uid]), ())
-        return refusal
+        return rejection
 
 
 def grant_resizes(
     waiting: Iterable[Allocation], give: Callable[[Pod], PodFailure | None], now: float, events: Events
 ) -> list[Allocation]:
-    """Gives pods the resources that they ask for, as far as there is room. Returns those for which something has
-    changed. `give` reserves the resources for a pod, or tells why there is no room.
+    """Accepts the pending resizes that fit. Returns the allocations that changed.
 
-    A pod may want more of one resource and less of another, so after each success the others are tried again.
+    `give` reserves a pod's resources, or returns why it cannot. A resize may grow one resource and shrink another, so
+    the rest are retried after each success.
     """
     left = sorted(waiting, key=lambda allocation: allocation.urgency)
-    refusals: dict[int, PodFailure] = {}
+    rejections: dict[int, PodFailure] = {}
     granted: list[Allocation] = []
     known = -1
     while known < len(granted):
         known = len(granted)
         for one in left:
-            refusal = give(one.wanted)
-            if refusal is None:
+            rejection = give(one.wanted)
+            if rejection is None:
                 one.grant(events)
                 granted.append(one)
             else:
-                refusals[id(one)] = refusal
+                rejections[id(one)] = rejection
         left = [one for one in left if one.is_due]
-    return granted + [one for one in left if one.defer(refusals[id(one)], now, events)]
+    return granted + [one for one in left if one.defer(rejections[id(one)], now, events)]
 
 
 def summary(pod: Pod, error: str = "") -> str:
-    """The resources that the pod asks for, as events tell them."""
+    """Returns a pod's resources as JSON for resize events."""
 
     def told(containers: Iterable[Container]) -> list[Obj]:
         return [{"name": one.name, "resources": _tables(one.resources)} for one in containers]
@@ -175,8 +184,8 @@ def _told(pod: Pod) -> tuple[dict[str, Resources], Resources | None]:
     tables, overhead = pod.status.get("resources") or {}, amounts(pod.spec.overhead)
 
     def had(name: str) -> dict[str, int | str | float] | None:
-        asked, told = getattr(whole, name), amounts(tables.get(name))  # the status counts the overhead, too
-        own = {key: str(amount - overhead.get(key, ZERO)) for key, amount in told.items()}
-        return {key: own.get(key, amount) for key, amount in asked.items()} if asked else asked
+        desired, reported = getattr(whole, name), amounts(tables.get(name))  # the status counts the overhead, too
+        own = {key: str(amount - overhead.get(key, ZERO)) for key, amount in reported.items()}
+        return {key: own.get(key, amount) for key, amount in desired.items()} if desired else desired
 
     return members, Resources(limits=had("limits"), requests=had("requests"))

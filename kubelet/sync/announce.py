@@ -1,4 +1,4 @@
-"""Announces new pods to kube_proxy, which answers when the NetworkPolicies for their addresses are in force."""
+"""Announces new pods to kube_proxy, which responds when the NetworkPolicies for their addresses are in force."""
 
 import asyncio
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ from kubelet.pod import Pod
 #: kube_proxy may be starting, or may be waiting for the apiserver.
 PATIENCE = 10.0
 PAUSE = 0.2
-#: The number of pods that are remembered; announcing a pod twice is harmless.
+#: The number of pods that are cached; announcing a pod twice is harmless.
 REMEMBERED = 1000
 
 
@@ -31,11 +31,15 @@ class PolicyAnnouncer:
         self._done: dict[str, None] = {}
 
     async def announce(self, pod: Pod, sandbox_id: str, addresses: Sequence[str]) -> bool:
-        """Whether the cluster has policies; False at once for a sandbox that was announced. Raises Unanswered."""
+        """Waits until kube-proxy enforces a new pod's NetworkPolicies.
+
+        Returns whether the cluster has any; False at once for a sandbox that was already announced. Raises
+        `Unanswered`.
+        """
         if self._path is None or sandbox_id in self._done:
             return False
-        told = {**msgspec.to_builtins(pod), "status": {"podIPs": [{"ip": one} for one in addresses]}}
-        request = msgspec.json.encode({**from_pod(told), "nodeName": self._node_name}) + b"\n"
+        pod_with_ips = {**msgspec.to_builtins(pod), "status": {"podIPs": [{"ip": one} for one in addresses]}}
+        request = msgspec.json.encode({**from_pod(pod_with_ips), "nodeName": self._node_name}) + b"\n"
         end = self._clock.monotonic() + PATIENCE
         while "policies" not in (reply := await _ask(self._path, request)):
             if self._clock.monotonic() >= end:

@@ -1,4 +1,4 @@
-"""Compares versions of a pod: most from the watch only repeat the status that we have written. Pure."""
+"""Classifies pod updates: most watch events only echo the status that the kubelet wrote. Pure."""
 
 from dataclasses import dataclass
 
@@ -17,8 +17,12 @@ class Change:
 
 
 def compare(before: Pod, after: Pod) -> Change:
-    (was, said, old), (now, says, new) = _view(before), _view(after)
-    return Change(wanted=now != was, told=says != said, hurried=new is not None and (old is None or new < old))
+    (old_spec, old_status, old_grace), (new_spec, new_status, new_grace) = _view(before), _view(after)
+    return Change(
+        wanted=new_spec != old_spec,
+        told=new_status != old_status,
+        hurried=new_grace is not None and (old_grace is None or new_grace < old_grace),
+    )
 
 
 def _view(pod: Pod) -> tuple[object, object, int | None]:

@@ -1,4 +1,4 @@
-"""Chooses and removes the remains of finished containers and of unwanted pods."""
+"""Garbage collection of exited containers, old sandboxes and deleted pods."""
 
 import asyncio
 import logging
@@ -15,7 +15,7 @@ KEPT_ATTEMPTS = 1
 
 
 def stale_containers(seen: PodSeen) -> list[str]:
-    """Finished attempts, except those that `kubectl logs --previous` and lastState need."""
+    """Returns the IDs of exited containers that neither `kubectl logs --previous` nor lastState needs."""
     doomed: list[str] = []
     for name in {c.name for c in seen.containers}:
         attempts = seen.attempts(name)
@@ -26,13 +26,13 @@ def stale_containers(seen: PodSeen) -> list[str]:
 
 
 def stale_sandboxes(seen: PodSeen) -> list[str]:
-    """All sandboxes except the newest, if they have no containers left."""
+    """Returns all sandboxes except the newest, if they have no containers left."""
     occupied = {c.sandbox_id for c in seen.containers}
     return [s.id for s in seen.sandboxes[1:] if s.id not in occupied and not s.ready]
 
 
 async def prune(runtime: CriClient, seen: PodSeen) -> None:
-    """Cleans up after a pod that continues to run."""
+    """Removes the stale containers and sandboxes of a running pod."""
     await _remove(runtime, seen, stale_containers(seen), stale_sandboxes(seen))
 
 
@@ -63,5 +63,5 @@ def _remove_files(container: ContainerSeen) -> None:
         try:
             file.unlink(missing_ok=True)
         except OSError as error:
-            # The pod's end does not wait for this: its whole folder is removed then.
+            # The pod's end does not wait for this: its whole directory is removed then.
             log.warning("cannot remove %s of an ended container: %s", file, error)

@@ -57,7 +57,7 @@ class StatusInputs:
 def pod_conditions(
     given: StatusInputs, phase: str, inits: Sequence[Obj], statuses: Sequence[Obj], *, resizing: bool
 ) -> list[Obj]:
-    """`resizing`: whether something has not got its new resources yet."""
+    """Computes a pod's conditions. `resizing` means that an in-place resize is in progress."""
     pod, sandbox, end = given.pod, given.seen.sandbox, given.verdict
     is_there = sandbox is not None and sandbox.ready and bool(pod.spec.hostNetwork or sandbox.ips)
     previous = {c["type"]: c for c in pod.status.get("conditions") or ()}
@@ -105,7 +105,7 @@ def _initialized(phase: str, missing: Sequence[str]) -> Obj:
 
 
 def incomplete(pod: Pod, inits: Sequence[Obj], statuses: Sequence[Obj]) -> list[str]:
-    """The names of init containers for which others wait."""
+    """Returns the names of the init containers that still block the regular containers."""
     states = [(one.get("state", {}), one.get("lastState")) for one in statuses]
     if any(state.get("running") or last or state.get("terminated") for state, last in states):
         return []
@@ -127,13 +127,13 @@ def _containers_ready(pod: Pod, phase: str, inits: Sequence[Obj], statuses: Sequ
 def _ready(pod: Pod, containers_ready: Obj, previous: dict[str, Obj]) -> Obj:
     if containers_ready["status"] != "True":
         return containers_ready
-    complaints = []
+    messages = []
     for gate in pod.spec.readinessGates or ():
         name, condition = f'pod readiness gate "{gate.conditionType}"', previous.get(gate.conditionType)
         if condition is None:
-            complaints.append(f"corresponding condition of {name} does not exist.")
+            messages.append(f"corresponding condition of {name} does not exist.")
         elif condition.get("status") != "True":
-            complaints.append(f'the status of {name} is not "True", but {condition.get("status")}')
-    if complaints:
-        return _verdict(False, "ReadinessGatesNotReady", ", ".join(complaints))
+            messages.append(f'the status of {name} is not "True", but {condition.get("status")}')
+    if messages:
+        return _verdict(False, "ReadinessGatesNotReady", ", ".join(messages))
     return containers_ready

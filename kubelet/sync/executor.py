@@ -40,7 +40,7 @@ CONTAINER_TYPES = {
 
 @dataclass(slots=True)
 class Progress:
-    """The result. `waiting` has the containers that could not start; `retry_at` is for the pod as a whole."""
+    """The result of executing PodActions. `waiting` holds containers that could not start; `retry_at` is pod-wide."""
 
     waiting: dict[str, Waiting] = field(default_factory=dict)
     retry_at: float = 0.0
@@ -54,11 +54,13 @@ class Executor:
         self._launcher = Launcher(parts)
 
     async def carry_out(self, pod: Pod, seen: PodSeen, actions: PodActions, backoff: Backoff) -> Progress:
-        """Not for a pod that has finished: its worker stops it."""
+        """Executes a plan: kills, sandbox creation and container starts. A finished pod is stopped by its worker
+        instead.
+        """
         progress = Progress(waiting=dict(actions.waiting))
-        if not pod.spec.hostNetwork and (complaint := self._parts.state.network_complaint):
+        if not pod.spec.hostNetwork and (error_message := self._parts.state.network_complaint):
             self._parts.events.event(
-                pod_reference(pod), WARNING, "NetworkNotReady", f"network is not ready: {complaint}"
+                pod_reference(pod), WARNING, "NetworkNotReady", f"network is not ready: {error_message}"
             )
             progress.retry_at = self._parts.clock.now() + SANDBOX_RETRY
             return progress
@@ -85,14 +87,17 @@ class Executor:
         return progress
 
     async def _prepare(self, pod: Pod, seen: PodSeen, actions: PodActions, progress: Progress) -> Site | None:
-        """None if the containers start later; if something has failed, an event gives the reason."""
+        """Creates or reuses the sandbox. Returns None if containers must start later; failures are
+        recorded as events.
+        """
         sandbox_id, ips = actions.sandbox_id, (seen.sandbox.ips if seen.sandbox is not None else ())
         try:
             config = self.sandbox_config(pod, actions.sandbox_attempt)
             handler = await self._handler(pod, seen)
             features = self._parts.state.features(handler)
             if pod.spec.hostUsers is False:
-                if not features.user_namespaces:  # with the host's users, it would have more rights than it may
+                # with the host's users, it would have more privileges than it may
+                if not features.user_namespaces:
                     whose = f"RuntimeClass handler {handler!r}" if handler else "runtime"
                     raise ConfigError(f"can't set `spec.hostUsers: false`, {whose} does not support user namespaces")
                 users = own_users(self._parts.settings.root / "pods", pod.uid)
@@ -119,13 +124,15 @@ class Executor:
         return None
 
     async def _handler(self, pod: Pod, seen: PodSeen) -> str:
-        """That of the pod's RuntimeClass; "" is the runtime's default. Raises StatusError if there is no such class."""
+        """Returns the handler of the pod's RuntimeClass, "" for the default. Raises StatusError for an
+        unknown class.
+        """
         if not pod.spec.runtimeClassName:
             return ""
         if seen.sandbox is not None and seen.sandbox.handler:  # a class cannot change it, and the apiserver may be away
             return seen.sandbox.handler
-        answer = await self._parts.api.get(f"/apis/node.k8s.io/v1/runtimeclasses/{pod.spec.runtimeClassName}")
-        return str(answer.get("handler") or "")
+        response = await self._parts.api.get(f"/apis/node.k8s.io/v1/runtimeclasses/{pod.spec.runtimeClassName}")
+        return str(response.get("handler") or "")
 
     async def _kill(self, pod: Pod, seen: PodSeen, actions: PodActions, progress: Progress) -> None:
         by_id = {c.id: c for c in seen.containers}

@@ -34,6 +34,8 @@ HOUSEKEEPING = 120.0
 
 
 class PodFleet:
+    """Runs one worker per pod and cleans up orphaned pods. Upstream: pkg/kubelet/pod_workers.go."""
+
     def __init__(self, parts: NodeParts, synced: asyncio.Event) -> None:
         """`synced` is set when all pods of the API are known. Some of the parts need this fleet and are made later."""
         self._parts = parts
@@ -52,7 +54,7 @@ class PodFleet:
         return [worker.pod for uid, worker in self.workers.items() if worker.counts and uid != besides]
 
     def find(self, namespace: str, name: str, uid: str = "") -> PodWorker | None:
-        """The API's present pod of that name, not an earlier one that is still ending."""
+        """Returns a pod's worker, preferring the current pod over a terminating predecessor of the same name."""
         found = None
         for worker in self.workers.values():
             meta = worker.pod.metadata
@@ -63,7 +65,7 @@ class PodFleet:
         return found
 
     def on_api_change(self, old: Pod | None, new: Pod | None) -> None:
-        """For an informer. A pod that was replaced by another one of the same name counts as deleted."""
+        """Handles a pod informer event. A pod replaced by another of the same name counts as deleted."""
         if old is not None and (new is None or new.uid != old.uid):
             self.on_change(old.uid, None)
         if new is not None:
@@ -73,7 +75,7 @@ class PodFleet:
             self.on_change(new.uid, new)
 
     def on_change(self, uid: str, pod: Pod | None) -> None:
-        """A pod of the API, or a static one, has changed; None if it is gone."""
+        """Dispatches an update of an API pod or static pod to its worker; `pod` is None after deletion."""
         worker = self.workers.get(uid)
         if uid in self.mirrors or (worker is None and pod is not None and pod.is_mirror):
             if pod is None:
@@ -94,7 +96,8 @@ class PodFleet:
         elif worker is not None and not (worker.is_gone and pod.is_static):
             worker.update(pod)
         elif uid not in self._finished:
-            # A static pod whose manifest has changed, or was away for a moment: both may use the same files and ports.
+            # A static pod whose manifest has changed, or was missing for a moment: both may use the same files and
+            # ports.
             name, _, _ = pod.full_name.partition("(")
             same = [one for one in self._tasks if one.is_gone and one.pod.full_name.startswith(f"{name}(")]
             before = [self._tasks[one] for one in same if pod.is_static and one.pod.is_static]
@@ -114,7 +117,7 @@ class PodFleet:
                 self._finished.add(worker.pod.uid)
 
     def changed(self, uid: str, refresh: bool = False) -> None:
-        """The state of the pod's containers has changed; with `refresh`, a ConfigMap or Secret that it uses."""
+        """Wakes a pod's worker after a container state change; with `refresh`, after a ConfigMap or Secret change."""
         if worker := self.workers.get(uid):
             worker.wake(refresh)
 
@@ -123,7 +126,7 @@ class PodFleet:
             worker.probed()
 
     def grant_resizes(self) -> None:
-        """Tries all resizes that wait. Does nothing until all pods are known: they may need the room."""
+        """Retries all pending resizes. Does nothing until all pods are known, since they may need the resources."""
         if not self._synced.is_set():
             return
         parts = self._parts
@@ -191,9 +194,9 @@ class PodFleet:
 
 def _sweep_files(parts: NodeParts, known: Container[str]) -> None:
     if parts.settings.pod_log_dir.is_dir():
-        for folder in parts.settings.pod_log_dir.iterdir():
-            if folder.name.rpartition("_")[2] not in known and folder.name.count("_") >= 2:
-                remove_tree(folder)
+        for directory in parts.settings.pod_log_dir.iterdir():
+            if directory.name.rpartition("_")[2] not in known and directory.name.count("_") >= 2:
+                remove_tree(directory)
         for link in parts.settings.pod_log_dir.with_name("containers").glob("*.log"):
             its_folder = os.path.dirname(os.path.realpath(link))
             if link.is_symlink() and not os.path.isdir(its_folder):  # the runtime has lost the container

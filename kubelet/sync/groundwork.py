@@ -27,11 +27,11 @@ class Complaint:
     again_at: float = 0.0
 
     def postponed(self, text: str, now: float) -> "Complaint":
-        """For what is no fault unless it lasts."""
+        """Returns a state that delays the first event, for conditions that are only errors if they persist."""
         return self if text == self.text else Complaint(text, MAX_SILENCE, now + MAX_SILENCE)
 
     def repeated(self, text: str, now: float) -> "Complaint | None":
-        """The next event; None if it would repeat the last one too soon."""
+        """Returns the state after emitting an event; None if it would repeat the last event too soon."""
         if text != self.text:
             return Complaint(text, VOLUME_RETRY, now + VOLUME_RETRY)
         if now < self.again_at:
@@ -52,7 +52,7 @@ class Groundwork:
         self._complaint = Complaint()
 
     async def write(self, pod: Pod, seen: PodSeen) -> bool:
-        """Returns False if a volume is not ready yet: try again after VOLUME_RETRY."""
+        """Sets up a pod's cgroup and volumes. Returns False if a volume is not ready: retry after VOLUME_RETRY."""
         parts = self._parts
         ips = seen.sandbox.ips if seen.sandbox is not None else ()
         # Reset before writing, so that a change during the write causes another round.
@@ -72,8 +72,8 @@ class Groundwork:
             text, now = str(volumes), parts.clock.now()
             if isinstance(volumes, NotYet):
                 self._complaint = self._complaint.postponed(text, now)
-            if (complaint := self._complaint.repeated(text, now)) is not None:
-                self._complaint = complaint
+            if (error_message := self._complaint.repeated(text, now)) is not None:
+                self._complaint = error_message
                 reason = "FailedMapVolume" if text.startswith("MapVolume.") else "FailedMount"
                 parts.events.event(pod_reference(pod), WARNING, reason, text)
             return False
@@ -92,7 +92,7 @@ class Groundwork:
         metrics.CGROUP_SECONDS.observe(parts.clock.monotonic() - began, "create" if is_new else "update")
 
     async def remove(self, pod: Pod) -> None:
-        """Raises VolumeError or OSError while a volume is in use."""
+        """Tears down a pod's volumes and cgroup. Raises VolumeError or OSError while a volume is in use."""
         parts = self._parts
         await parts.volumes.tear_down(pod.uid)
         began = parts.clock.monotonic()

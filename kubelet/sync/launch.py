@@ -53,11 +53,11 @@ class Site:
 class Launcher:
     def __init__(self, parts: NodeParts) -> None:
         self._parts = parts
-        #: The pod's imagePullSecrets as last read, so that its containers restart while the apiserver is away.
+        #: The pod's imagePullSecrets as last read, so that its containers restart while the apiserver is down.
         self._secrets: dict[str, FetchedSecret | None] = {}
 
     async def launch(self, pod: Pod, container: Container, start: Start, site: Site) -> None:
-        """Returns when the container is running. Raises LaunchError."""
+        """Creates and starts a container, and runs its postStart hook. Raises LaunchError."""
         container_id, reference = start.created, pod_reference(pod, container)
         if not container_id:
             container_id = await self._create(pod, container, start.attempt, site)
@@ -82,17 +82,17 @@ class Launcher:
             self._parts.events.event(reference, WARNING, "Failed", f"Error: {error}")
             raise LaunchError("CreateContainerConfigError", str(error), self._parts.clock.now() + 5) from error
         try:
-            made = await self._parts.runtime.create_container(site.sandbox_id, config, site.sandbox)
+            container_id = await self._parts.runtime.create_container(site.sandbox_id, config, site.sandbox)
         except RuntimeFailure as failure:
             self._parts.events.event(reference, WARNING, "Failed", f"Error: {failure.message}")
             raise LaunchError("CreateContainerError", failure.message, self._parts.clock.now() + 5) from failure
         # Collectors such as Fluent Bit look for logs there, and read in the name whose log it is.
         logs, meta = self._parts.settings.pod_log_dir, pod.metadata
-        link = logs.parent / "containers" / f"{meta.name}_{meta.namespace}_{container.name}-{made}.log"
+        link = logs.parent / "containers" / f"{meta.name}_{meta.namespace}_{container.name}-{container_id}.log"
         with contextlib.suppress(OSError):  # the container runs without it, too
             link.parent.mkdir(exist_ok=True)
             link.symlink_to(f"{log_directory(f'../{logs.name}', pod)}/{config.log_path}")
-        return made
+        return container_id
 
     async def _image(self, pod: Pod, container: Container, site: Site) -> cri.Image:
         async def secrets() -> list[FetchedSecret]:
@@ -185,19 +185,19 @@ class Launcher:
     def _mounts(
         self, pod: Pod, container: Container, environment: Mapping[str, str], volume_images: dict[str, str], site: Site
     ) -> tuple[list[cri.Mount], str]:
-        """Those of its volumes and of every container, and its termination message's path on the host. Blocks."""
+        """Returns the container's volume and standard mounts, and the host path of its termination message. Blocks."""
         mounts = self._parts.volumes.mounts(pod, container, environment, volume_images, site.recursive_read_only)
-        folder = self._parts.settings.root / "pods" / pod.uid
+        directory = self._parts.settings.root / "pods" / pod.uid
         logs = Path(log_directory(str(self._parts.settings.pod_log_dir), pod)) / container.name
         try:
             logs.mkdir(parents=True, exist_ok=True)
             if all(m.container_path.rstrip("/") != "/etc/hosts" for m in mounts):
                 mounts.append(
-                    cri.Mount(container_path="/etc/hosts", host_path=str(self._hosts(pod, folder, site.pod_ips)))
+                    cri.Mount(container_path="/etc/hosts", host_path=str(self._hosts(pod, directory, site.pod_ips)))
                 )
             message = ""
             if container.terminationMessagePath:
-                own = folder / "containers" / container.name
+                own = directory / "containers" / container.name
                 own.mkdir(parents=True, exist_ok=True)
                 file = own / entropy.token_hex(4)
                 file.touch()

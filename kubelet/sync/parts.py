@@ -1,4 +1,4 @@
-"""What the workers of all pods share."""
+"""The node state and components that all pod workers share."""
 
 import asyncio
 from collections.abc import Awaitable
@@ -60,7 +60,7 @@ class NodeState:
 
 
 class NodeParts(Protocol):
-    """The `Agent` of `agent.py`."""
+    """The kubelet components that pod workers use. `Agent` implements it."""
 
     settings: KubeletSettings
     state: NodeState
@@ -84,7 +84,7 @@ class NodeParts(Protocol):
     def preempt(self, pod: Pod) -> Awaitable[object] | None: ...
     async def allocate(self, pod: Pod) -> None: ...
     def room(self) -> Room:
-        """What the node's pods have of its resources at this moment."""
+        """Returns a snapshot of the node's allocatable resources and its pods' requests."""
 
     def grant_resizes(self) -> None:
-        """Tries all resizes that wait. For a new one, and when a pod no longer needs its resources."""
+        """Retries all pending resizes. Called for a new resize, and when a pod frees its resources."""

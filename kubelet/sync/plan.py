@@ -22,7 +22,7 @@ RESTARTING = "RestartingAllContainers"
 
 
 def rule_for(container: Container, exit_code: int) -> str:
-    """The action of the first rule that matches; "" if there is none."""
+    """Returns the action of the first restartPolicyRules entry that matches the exit code; "" if none does."""
     for rule in container.restartPolicyRules or ():
         codes = rule.exitCodes
         if codes is not None and (exit_code in (codes.values or ())) == (codes.operator == "In"):
@@ -31,7 +31,7 @@ def rule_for(container: Container, exit_code: int) -> str:
 
 
 def should_restart(pod: Pod, container: Container, exit_code: int) -> bool:
-    """By the first rule that matches, otherwise by the container's restart policy, otherwise by the pod's."""
+    """Returns whether an exited container restarts: by its restartPolicyRules, its restartPolicy, then the pod's."""
     if rule_for(container, exit_code) in ("Restart", ALL):
         return True
     policy = container.restartPolicy or pod.spec.restartPolicy
@@ -47,7 +47,7 @@ def restarts_all(container: Container, attempt: ContainerSeen) -> bool:
 
 
 def restarted_at(pod: Pod, seen: PodSeen) -> float:
-    """When a container ended that restarts the whole pod; 0.0 if none has."""
+    """Returns the time of the last container exit that triggered RestartAllContainers; 0.0 if there was none."""
     if not can_restart_all(pod):
         return 0.0
     attempts = ((container, one) for container in pod.members for one in seen.attempts(container.name))
@@ -55,24 +55,31 @@ def restarted_at(pod: Pod, seen: PodSeen) -> float:
 
 
 def is_outdated(attempt: ContainerSeen, since: float) -> bool:
-    """Whether the attempt is older than the restart at `since`, as `restarted_at` returns it."""
+    """Returns whether the attempt is older than the restart at `since`, as `restarted_at` returns it."""
     return (attempt.decided_at or attempt.created_at or attempt.started_at) < since
 
 
 def decided_at(pod: Pod, seen: PodSeen) -> float:
-    """For containers that start now: they are older than a restart of the pod that nobody has noticed yet."""
+    """Returns the decision time to record on containers that start now; 0.0 without a RestartAllContainers rule.
+
+    It makes them count as older than a pod restart that has not been observed yet.
+    """
     return max(seen.asked_at, restarted_at(pod, seen)) if can_restart_all(pod) else 0.0
 
 
 def is_victim(container: Container, attempt: ContainerSeen, since: float) -> bool:
-    """Whether the container was ended by the pod's restart, and not by a fault of its own."""
+    """Returns whether the container was ended by the pod's restart, and not by a fault of its own."""
     ended_by_it = attempt.finished_at >= since and not restarts_all(container, attempt)
     return is_outdated(attempt, since) and ended_by_it
 
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """`kind`: init, sidecar, container or ephemeral. `created`: the id of one that has not been seen running."""
+    """A container to start.
+
+    `kind` is init, sidecar, container or ephemeral. `created` is the ID of an existing instance that has not been seen
+    running.
+    """
 
     name: str
     attempt: int
@@ -88,7 +95,10 @@ RESIZE = "resize"
 
 @dataclass(frozen=True, slots=True)
 class Kill:
-    """`cause` is RESTART, RESIZE, or the probe that failed ("liveness", "startup"), whose own grace period applies."""
+    """A container to kill.
+
+    `cause` is RESTART, RESIZE, or the failed probe ("liveness", "startup"), whose own grace period applies.
+    """
 
     container_id: str
     name: str
@@ -98,6 +108,8 @@ class Kill:
 
 @dataclass(frozen=True, slots=True)
 class PodActions:
+    """The sandbox and container changes that one pod sync must make."""
+
     #: Stop all containers and sandboxes first. Without `create_sandbox` the pod has finished.
     kill_pod: bool = False
     create_sandbox: bool = False
@@ -118,13 +130,16 @@ class PodActions:
 
 
 def backoff_key(container: Container) -> str:
-    """Another image, or other resources, may mend a container: it starts at once then."""
+    """Returns a container's restart back-off key. A new image or new resources may fix it, so they reset
+    the back-off.
+    """
     return f"{container.name}:{container.image}:{resources_text(container)}"
 
 
 def compute_pod_actions(
     pod: Pod, seen: PodSeen, *, now: float, backoff: Backoff, probed: Probed | None = None
 ) -> PodActions:
+    """Returns the actions that move a pod towards its spec. Upstream: computePodActions."""
     probed = probed or Probed()
     sandbox = seen.sandbox
     if sandbox is None or not _is_usable(pod, sandbox) or sum(one.ready for one in seen.sandboxes) > 1:
@@ -211,8 +226,11 @@ class _Draft:
                 self._start_now(container, "ephemeral", last)
 
     def plan_init(self) -> bool:
-        """True while init containers are running or if they have failed: ordinary containers must not start."""
-        # Those before the last one that has begun are done: sidecars may fail, and records may be gone, since then.
+        """Plans the init containers. Returns True while regular containers must not start: init is running or has
+        failed.
+        """
+        # Init containers before the last one that has begun are done: sidecars may fail, and records may be gone, since
+        # then.
         begun = max((at for at, one in enumerate(self.pod.members) if self._here(one.name) is not None), default=-1)
         for at, container in enumerate(self.pod.spec.initContainers or ()):
             last = self._here(container.name)
@@ -311,7 +329,7 @@ class _Draft:
 
     def _start_now(self, container: Container, kind: str, last: ContainerSeen | None) -> None:
         if last is not None and last.state is State.CREATED and self._here(container.name) is last:
-            # Its start may be under way, though the answer was lost: with a second container, it would run twice.
+            # Its start may be under way, though the response was lost: with a second container, it would run twice.
             if not _is_changed(container, last):
                 self.starts.append(Start(container.name, last.attempt, kind, last.id))
                 return

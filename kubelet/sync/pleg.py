@@ -1,4 +1,4 @@
-"""Notices changes of containers from the runtime's event stream, or if it has none by listing every second."""
+"""The pod lifecycle event generator (PLEG): uses the runtime's event stream, or else relists every second."""
 
 import asyncio
 import contextlib
@@ -23,10 +23,12 @@ Picture = Mapping[str, set[tuple[str, int]]]
 
 
 class Pleg:
+    """The pod lifecycle event generator: wakes a pod's worker when its containers change state."""
+
     def __init__(self, runtime: CriClient, clock: Clock, changed: Callable[[str], None]) -> None:
         self._runtime, self._clock, self._changed = runtime, clock, changed
         self._last: Picture = {}
-        #: When the runtime last answered, or last had an open stream.
+        #: When the runtime last responded, or last had an open stream.
         self._active_at = clock.monotonic()
         self._streaming = False
         self._failing = False
@@ -48,7 +50,7 @@ class Pleg:
             await self._clock.sleep(RELIST)
 
     async def relist(self) -> bool:
-        """Returns False if the runtime does not answer."""
+        """Lists sandboxes and containers, and wakes the pods that changed. Returns False if the runtime call fails."""
         began = self._clock.monotonic()
         if self._looked_at is not None:
             metrics.RELIST_INTERVAL.observe(began - self._looked_at)

@@ -23,20 +23,20 @@ MIRROR_DELAY = 1.0
 
 
 def status_patch(uid: str, wanted: Obj, before: Obj) -> Obj:
-    """A strategic merge patch from `before` to `wanted`; it only contains conditions that the kubelet owns."""
+    """Returns a strategic merge patch from `before` to `wanted`; it only contains conditions that the kubelet owns."""
     patch: Obj = {key: value for key, value in wanted.items() if before.get(key) != value}
     for key in before:
         if key in ("reason", "message", "podIP", "podIPs", "nominatedNodeName") and key not in wanted:
             patch[key] = None
     if "conditions" in patch:
-        told = {c["type"]: c for c in before.get("conditions") or ()}
+        previous = {c["type"]: c for c in before.get("conditions") or ()}
         patch["conditions"] = [
             # Conditions merge by type, so a removed field, such as a reason, must be set to null.
-            dict.fromkeys(told.get(c["type"], {}).keys() - c.keys()) | c
+            dict.fromkeys(previous.get(c["type"], {}).keys() - c.keys()) | c
             for c in wanted["conditions"]
             if is_own(c)
         ]
-        gone = [kind for kind in PASSING if kind in told and all(c["type"] != kind for c in wanted["conditions"])]
+        gone = [kind for kind in PASSING if kind in previous and all(c["type"] != kind for c in wanted["conditions"])]
         patch["conditions"] += [{"type": kind, "$patch": "delete"} for kind in gone]
     for key in ("podIPs", "hostIPs"):
         # These lists merge by address, so without this directive old addresses would stay.
@@ -82,7 +82,7 @@ class StatusPublisher:
         #: The API has an older version than before, from a backup.
         self._went_back = False
         self._is_sending = False
-        #: The apiserver has accepted or refused the newest status.
+        #: The apiserver has accepted or rejected the newest status.
         self._answered = asyncio.Event()
         self._answered.set()
         self.gone = False
@@ -92,12 +92,12 @@ class StatusPublisher:
         self._kick()
 
     def send_again(self) -> None:
-        """The object was created anew (a mirror pod) and has no status yet."""
+        """Resends the whole status, for a recreated mirror pod that has none yet."""
         self._sent = {}
         self._kick()
 
     def observed(self, pod: Pod) -> None:
-        """The API has this version now, of the pod or its mirror pod."""
+        """Records a watch update of the pod or its mirror pod, and resends the status if it was overwritten."""
         self._went_back |= _version(pod) < _version(self._seen)
         self._seen = pod
         if not self._is_sending:
@@ -122,7 +122,7 @@ class StatusPublisher:
                 spawn(self._send(), f"status of {self._path}")
 
     async def flush(self) -> None:
-        """Returns when the apiserver has accepted or refused the newest status, or the pod no longer exists."""
+        """Waits until the apiserver has accepted or rejected the newest status, or the pod is gone."""
         await self._answered.wait()
 
     async def _send(self) -> None:
@@ -135,11 +135,11 @@ class StatusPublisher:
                 wanted = self._wanted
                 try:
                     patch = status_patch(self._uid, wanted, self._sent)
-                    answer = from_object(await self._api.patch(self._path, patch))
+                    response = from_object(await self._api.patch(self._path, patch))
                     # What the patch has left out, others may have changed before the watch could tell it.
-                    expected = self._accepted.status | {key: answer.status.get(key) for key in patch["status"]}
-                    self._sent = wanted if _ours(answer.status) == _ours(expected) else answer.status
-                    self._accepted, delay = answer, FIRST_DELAY
+                    expected = self._accepted.status | {key: response.status.get(key) for key in patch["status"]}
+                    self._sent = wanted if _ours(response.status) == _ours(expected) else response.status
+                    self._accepted, delay = response, FIRST_DELAY
                 except failures() as error:
                     code = error.code if isinstance(error, StatusError) else 0
                     if self._uid and code in (404, 409) and await self._is_gone():  # a 403 may pass
@@ -147,7 +147,8 @@ class StatusPublisher:
                     elif not self._uid and code == 404:
                         await self._clock.sleep(MIRROR_DELAY)
                     else:
-                        if code in (400, 422) and wanted is self._wanted:  # it may be for ever, and pods must end
+                        # it may be permanent, and pods must still terminate
+                        if code in (400, 422) and wanted is self._wanted:
                             self._answered.set()
                         log.warning("cannot send %s, retrying in %.1f s: %s", self._path, delay, error)
                         await self._clock.sleep(delay)
@@ -161,6 +162,6 @@ class StatusPublisher:
         try:
             found = await self._api.get(self._path.removesuffix("/status"))
         except failures() as error:
-            # For pods of other nodes and deleted pods, the node authorizer answers 403.
+            # For pods of other nodes and deleted pods, the node authorizer returns 403.
             return isinstance(error, StatusError) and error.code in (403, 404)
         return bool(found["metadata"]["uid"] != self._uid)

@@ -16,7 +16,7 @@ log = logging.getLogger(__name__)
 
 
 class Resizer:
-    """For one pod."""
+    """Applies in-place resizes to the containers of one pod."""
 
     def __init__(self, parts: NodeParts) -> None:
         self._parts = parts
@@ -30,11 +30,13 @@ class Resizer:
         self.error = ""
 
     def is_pending(self, pod: Pod) -> bool:
-        """Whether the pod's own resources have not been applied yet, as far as this kubelet knows."""
+        """Returns whether the pod's own resources have not been applied yet, as far as this kubelet knows."""
         return self._whole != pod.spec.resources
 
     async def resize(self, pod: Pod, seen: PodSeen) -> bool:
-        """Returns whether a container got other resources. After a failure, the caller tries again later."""
+        """Updates the resources of running containers. Returns whether any changed. The caller retries
+        after a failure.
+        """
         before, self.error, written, changed = self.error, "", False, False
         pod_changed, group = self.is_pending(pod), pod_cgroup_path(pod, self._parts.settings.cgroup_root)
         if pod_changed:
@@ -62,7 +64,8 @@ class Resizer:
                 self._check_usage(what, f"{group}/{last.id}", limits.memory_limit_in_bytes)
                 await self._parts.runtime.update_resources(last.id, limits)
             except RuntimeFailure as failure:
-                if is_same and not pod_changed:  # nobody has asked for a resize: another pod got CPUs for itself
+                # nobody has requested a resize: another pod got CPUs for itself
+                if is_same and not pod_changed:
                     log.warning("%s of %s keeps its CPUs for now: %s", container.name, pod.full_name, failure)
                     self.error = failure.message
                 else:
@@ -82,7 +85,7 @@ class Resizer:
             self._parts.events.event(pod_reference(pod), WARNING, "ResizeError", text)
 
     def _check_usage(self, what: str, group: str, limit: int | None) -> None:
-        """Raises RuntimeFailure if the kernel would kill processes for the memory that they have already."""
+        """Raises `RuntimeFailure` if the kernel would kill processes for the memory that they have already."""
         used = self._parts.cgroups.memory_bytes(group)
         if limit and used > limit:
             text = f"cannot decrease memory limits: attempting to set {what} memory limit ({limit})"

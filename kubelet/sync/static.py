@@ -1,4 +1,4 @@
-"""Static pods: run from manifests in a folder of the node, without the apiserver. A mirror pod makes each visible in
+"""Static pods: run from manifests in a directory of the node, without the apiserver. A mirror pod makes each visible in
 the API.
 
 A static pod's uid is the hash of its manifest, so a changed file is a new pod. The kubelet creates a deleted mirror pod
@@ -30,7 +30,7 @@ from kubelet.sync.admit import pod_requests
 
 log = logging.getLogger(__name__)
 PERIOD = 20.0
-#: Editors move the old file away and write a new one: what is there meanwhile is nobody's wish.
+#: Editors move the old file away and write a new one, so the intermediate state is ignored.
 SETTLED_SECONDS = 0.5
 #: While the Node object does not exist yet, mirror pods, which refer to it, cannot be created.
 UNREGISTERED_PERIOD = 1.0
@@ -42,7 +42,7 @@ class ManifestError(Exception):
 
 
 def static_pod(text: str, file: str, node: str, now: float) -> Obj:
-    """The pod in a manifest, with the defaults that the apiserver would add, its node and its uid."""
+    """Returns the pod in a manifest, with the defaults that the apiserver would add, its node and its uid."""
     try:
         body = next(yaml.safe_load_all(text), None)  # as in upstream, others are ignored
     except yaml.YAMLError as error:
@@ -65,7 +65,7 @@ def static_pod(text: str, file: str, node: str, now: float) -> Obj:
 
 
 def mirror_of(pod: Obj, node: str, node_uid: str) -> Obj:
-    """The mirror pod that represents a static pod in the API."""
+    """Returns the mirror pod that represents a static pod in the API."""
     meta = pod["metadata"]
     annotations = {**meta["annotations"], MIRROR_ANNOTATION: meta["annotations"][HASH_ANNOTATION]}
     owner = {"apiVersion": "v1", "kind": "Node", "name": node, "uid": node_uid, "controller": True}
@@ -75,6 +75,8 @@ def mirror_of(pod: Obj, node: str, node_uid: str) -> Obj:
 
 
 class StaticPods:
+    """Loads static pods from the manifest path and maintains their mirror pods."""
+
     def __init__(
         self,
         *,
@@ -94,10 +96,10 @@ class StaticPods:
         self._read_again, self._wake = asyncio.Event(), asyncio.Event()
 
     async def run(self) -> None:
-        """Runs for ever: reads the folder when a file has changed, and maintains the mirror pods."""
+        """Watches the manifest directory and maintains the mirror pods, until cancelled."""
         later = asyncio.get_running_loop().call_later
         with contextlib.ExitStack() as watching:
-            with contextlib.suppress(OSError):  # a folder that comes later is seen after a PERIOD
+            with contextlib.suppress(OSError):  # a directory that comes later is seen after a PERIOD
                 if self._folder is not None:
                     watching.enter_context(watched(self._folder, lambda: later(SETTLED_SECONDS, self._read_again.set)))
             await first_of(self._follow_folder(), self._keep_mirrors())  # apart, since the apiserver may hang
@@ -125,7 +127,7 @@ class StaticPods:
             await wait_at_most(None if registered else UNREGISTERED_PERIOD, self._wake, self._clock)
 
     def mirrors_changed(self) -> None:
-        """Somebody may have deleted a mirror pod."""
+        """Triggers a mirror pod sync, since a mirror pod may have been deleted."""
         self._wake.set()
 
     def _read(self) -> dict[str, Obj]:

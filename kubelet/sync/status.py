@@ -25,7 +25,7 @@ LOST = {
 
 
 def known_status(pod: Pod, ours: Obj) -> Obj:
-    """Our latest status, which the watch may not have returned yet, with the conditions of others."""
+    """Merges the kubelet's latest status, which the watch may not reflect yet, with other writers' conditions."""
     current = {c["type"]: c for c in pod.status.get("conditions") or ()}
     gates = {g.conditionType for g in pod.spec.readinessGates or ()}
     conditions = {c["type"]: c for c in ours.get("conditions") or ()}
@@ -46,13 +46,13 @@ def generate_status(given: StatusInputs) -> Obj:
         phase = pod.status["phase"]
     else:
         phase = "Failed" if verdict else _phase(given, inits, statuses)
-    whole = _whole_resources(pod)
-    is_resizing = _is_resizing(given, whole)
+    pod_resources = _whole_resources(pod)
+    is_resizing = _is_resizing(given, pod_resources)
     if is_resizing and "resources" in pod.status:
-        whole["resources"] = pod.status["resources"]
+        pod_resources["resources"] = pod.status["resources"]
     # Until its last container has ended, nobody may give the pod's place, volumes or work to another one.
-    told = pod.status.get("phase", "Pending") if is_ending else phase
-    status: Obj = {"phase": told, "qosClass": given.qos_class}
+    reported_phase = pod.status.get("phase", "Pending") if is_ending else phase
+    status: Obj = {"phase": reported_phase, "qosClass": given.qos_class}
     if pod.metadata.generation:
         status["observedGeneration"] = pod.metadata.generation
     status["conditions"] = pod_conditions(given, phase, inits, statuses, resizing=is_resizing)
@@ -60,7 +60,7 @@ def generate_status(given: StatusInputs) -> Obj:
         if value := (getattr(verdict, key) if verdict and not is_ending else "") or pod.status.get(key):
             status[key] = value
     status.update(_addresses(given))
-    status.update(whole)
+    status.update(pod_resources)
     status["startTime"] = pod.status.get("startTime") or timestamps.format(given.now)
     status["containerStatuses"] = sorted(statuses, key=itemgetter("name"))
     if inits:

@@ -26,15 +26,18 @@ USER_AGENT = f"kube-lifecycle/{RELEASE}"
 
 
 class HookError(Exception):
-    """The handler failed; the text is that of the FailedPostStartHook or FailedPreStopHook event."""
+    """A lifecycle hook failed. The message is for the FailedPostStartHook or FailedPreStopHook event."""
 
 
 def grace_period(pod: Pod, container: Container | None, cause: str = "", override: int | None = None) -> int:
-    """Seconds between SIGTERM and SIGKILL: the least of the caller's and the deletion's, else the probe's or pod's."""
+    """Returns the seconds between SIGTERM and SIGKILL.
+
+    This is the smaller of `override` and the deletion grace period; without either, the failed probe's or the pod's.
+    """
     if cause == RESTART:
         return 0
-    if told := [one for one in (override, pod.metadata.deletionGracePeriodSeconds) if one is not None]:
-        return min(told)
+    if explicit := [one for one in (override, pod.metadata.deletionGracePeriodSeconds) if one is not None]:
+        return min(explicit)
     if container is not None and cause in ("liveness", "startup"):
         probe = container.livenessProbe if cause == "liveness" else container.startupProbe
         if probe is not None and probe.terminationGracePeriodSeconds is not None:
@@ -43,6 +46,8 @@ def grace_period(pod: Pod, container: Container | None, cause: str = "", overrid
 
 
 class Stopper:
+    """Stops containers and pods gracefully, and runs lifecycle hooks."""
+
     def __init__(self, runtime: CriClient, events: Events, clock: Clock) -> None:
         self._runtime, self._events, self._clock = runtime, events, clock
 
@@ -57,7 +62,10 @@ class Stopper:
         pod_ip: str = "",
         after: Sequence[asyncio.Event] = (),
     ) -> None:
-        """Raises RuntimeFailure. SIGTERM follows the preStop hook when `after` are set, or the grace period is over."""
+        """Runs the preStop hook and stops a container. Raises `RuntimeFailure`.
+
+        SIGTERM is delayed until all `after` events are set or the grace period expires.
+        """
         container = pod.container(seen.name)
         grace = grace_period(pod, container, cause, override)
         reference = pod_reference(pod, container)
@@ -84,8 +92,8 @@ class Stopper:
         """Stops all containers, then all sandboxes. Sidecars stop last, in the reverse order of their start."""
         pod_ip = seen.sandbox.ips[0] if seen.sandbox is not None and seen.sandbox.ips else ""
         sidecars = [c.name for c in reversed(pod.spec.initContainers or ()) if c.is_sidecar]
-        turns = [[c for c in seen.running if c.name not in sidecars]]
-        turns += [[c for c in seen.running if c.name == name] for name in sidecars]
+        batches = [[c for c in seen.running if c.name not in sidecars]]
+        batches += [[c for c in seen.running if c.name == name] for name in sidecars]
         earlier: list[asyncio.Event] = []
 
         async def stop(target: ContainerSeen, after: Sequence[asyncio.Event], ended: asyncio.Event) -> None:
@@ -99,9 +107,9 @@ class Stopper:
                 ended.set()
 
         async with asyncio.TaskGroup() as group:
-            for turn in turns:
-                ended = [asyncio.Event() for _ in turn]
-                for target, event in zip(turn, ended, strict=True):
+            for batch in batches:
+                ended = [asyncio.Event() for _ in batch]
+                for target, event in zip(batch, ended, strict=True):
                     group.create_task(stop(target, tuple(earlier), event))
                 earlier += ended
         for sandbox in seen.sandboxes:
@@ -110,7 +118,7 @@ class Stopper:
     async def run_hook(
         self, pod: Pod, container: Container, handler: LifecycleHandler, container_id: str, pod_ip: str
     ) -> None:
-        """For postStart and preStop. Returns when the handler has succeeded. The caller sets the time limit."""
+        """Runs a postStart or preStop hook. Raises HookError. The caller sets the timeout."""
         whose = f'for Container "{container.name}" in Pod "{pod.full_name}" failed - error'
         if handler.exec is not None:
             command = handler.exec.command or []
@@ -136,7 +144,7 @@ class Stopper:
             raise HookError("invalid handler: it names no action this node knows")
 
     async def _call(self, pod: Pod, container: Container, action: HTTPGetAction, pod_ip: str) -> None:
-        """Any answer counts, even an error status. Raises NoAnswer, or ValueError for the port."""
+        """Sends an HTTP hook; any status code counts as success. Raises `NoAnswer`, or ValueError for the port."""
         try:
             await send_get(action, container, pod_ip, agent=USER_AGENT)
         except NotTLS:

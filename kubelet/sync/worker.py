@@ -73,7 +73,7 @@ ACTIVE = Stage.SYNC, Stage.TERMINATING
 
 
 class Alarm:
-    """Wakes a worker when it rings, or at the earliest time it was set to. Rings first when it is created."""
+    """Wakes a pod worker on demand or at the earliest scheduled time. A new timer fires at once."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -89,11 +89,11 @@ class Alarm:
         self._rung.set()
 
     def set(self, instant: float) -> None:
-        """Keeps the earliest time: a later one changes nothing."""
+        """Schedules a wake-up, unless an earlier one is already scheduled."""
         self._due = instant if self._due is None else min(self._due, instant)
 
     async def wait(self) -> None:
-        """Returns when the alarm rings, and resets it."""
+        """Waits until the timer fires, and resets it."""
         if not self._rung.is_set():
             await wait_at_most(None if self._due is None else self._due - self._clock.now(), self._rung, self._clock)
         self._rung.clear()
@@ -101,6 +101,8 @@ class Alarm:
 
 
 class PodWorker:
+    """Runs the sync loop of one pod, from admission to final deletion."""
+
     def __init__(self, parts: NodeParts, pod: Pod) -> None:
         self.allocation = Allocation(pod)
         self.stage = Stage.SYNC
@@ -130,7 +132,7 @@ class PodWorker:
 
     @property
     def pod(self) -> Pod:
-        """With the resources that the node has given to it."""
+        """The pod with its allocated resources, which differ from the spec during a pending resize."""
         return self.allocation.pod
 
     @property
@@ -140,12 +142,15 @@ class PodWorker:
 
     @property
     def counts(self) -> bool:
-        """Whether the pod uses resources of the node, also since an earlier kubelet has admitted it."""
+        """Whether the pod is admitted and active, including if it was admitted before a kubelet restart."""
         return self.needs_room and (self.admitted or ("startTime" in self.status and not self.pod.has_ended))
 
     @property
     def needs_room(self) -> bool:
-        """Also before admission. Not once it is deleted: the scheduler may have given its resources to others."""
+        """Whether resources must be reserved for the pod, even before admission.
+
+        False once it is deleted: the scheduler may have assigned its resources to other pods.
+        """
         return not self.is_gone and self.stage in ACTIVE
 
     # -- Called by others
@@ -161,7 +166,7 @@ class PodWorker:
             self.wake(refresh=change.wanted)
 
     def remove(self) -> None:
-        """The pod was deleted from the API."""
+        """Handles the pod's deletion from the API."""
         if not self.is_gone:
             self.is_gone = self._publisher.gone = True
             if self.stage is Stage.SYNC:
@@ -169,29 +174,34 @@ class PodWorker:
         self._alarm.ring()
 
     def mirrored(self, mirror: Pod, made_anew: bool) -> None:
-        """A static pod's mirror pod was created anew, or has changed."""
+        """Handles the creation or update of a static pod's mirror pod."""
         if made_anew:
             self._publisher.send_again()
         else:
             self._publisher.observed(mirror)
 
     def end(self, verdict: PodFailure) -> None:
-        """Stops the pod for a reason of the node; it stays in the API as Failed. Hurries one that is made to end."""
-        first, told = self._verdict, verdict.grace
+        """Terminates the pod on the node's behalf, e.g. for an eviction; it stays in the API as Failed.
+
+        For a pod that is already being terminated, this can shorten the grace period.
+        """
+        first, grace_seconds = self._verdict, verdict.grace
         is_stopped = first is not None or self.pod.metadata.deletionGracePeriodSeconds is not None
-        is_less = told is not None and told < grace_period(self.pod, None, override=first.grace if first else None)
+        is_less = grace_seconds is not None and grace_seconds < grace_period(
+            self.pod, None, override=first.grace if first else None
+        )
         if (first is None and self.stage is Stage.SYNC) or (is_stopped and is_less and self.stage in ACTIVE):
-            self._verdict = replace(first or verdict, grace=told)
+            self._verdict = replace(first or verdict, grace=grace_seconds)
             self._interrupt()
             self._alarm.ring()
 
     def wake(self, refresh: bool = False) -> None:
-        """`refresh`: the contents of its volumes or its cgroup may have changed."""
+        """Triggers a sync. `refresh` means that volume contents or the cgroup may need updating."""
         self._groundwork.is_stale |= refresh
         self._alarm.ring()
 
     def probed(self) -> None:
-        """A probe has a new result. Others learn it at once, though a container may be slow to stop meanwhile."""
+        """Publishes a new probe result at once, even while the current sync waits for a container to stop."""
         if self._guard is not None and self.stage is Stage.SYNC:
             self._tell(self.seen)
         self._alarm.ring()
@@ -266,8 +276,8 @@ class PodWorker:
     async def _sync(self) -> None:
         parts = self._parts
         seen = await self._observe()
-        if not self.admitted and not seen.sandboxes and (refusal := await self._admit()) is not None:
-            await self._refuse(refusal)
+        if not self.admitted and not seen.sandboxes and (rejection := await self._admit()) is not None:
+            await self._refuse(rejection)
             return
         self.admitted = True
         if self.allocation.is_untried:
@@ -314,15 +324,15 @@ class PodWorker:
 
     async def _admit(self) -> PodFailure | None:
         parts = self._parts
-        refusal, room = parts.admit(self.pod), None
-        if refusal is not None and refusal.reason in ("NodeAffinity", "TaintToleration"):
+        rejection, room = parts.admit(self.pod), None
+        if rejection is not None and rejection.reason in ("NodeAffinity", "TaintToleration"):
             with SuppressFailures():  # the Node's change that let the pod come here may be heard of after the pod
                 parts.state.follow(await parts.api.get(node_path(parts.settings.hostname)))
-            refusal = parts.admit(self.pod)
-        if refusal is not None:
-            room = parts.preempt(self.pod) if refusal.reason.startswith("OutOf") else None
+            rejection = parts.admit(self.pod)
+        if rejection is not None:
+            room = parts.preempt(self.pod) if rejection.reason.startswith("OutOf") else None
             if room is None:
-                return refusal
+                return rejection
         self.admitted = True  # before anything is waited for: others must not get its resources
         if room is not None:
             await room
@@ -390,17 +400,18 @@ class PodWorker:
     async def _terminate(self) -> None:
         parts, pod = self._parts, self.pod
         seen = await self._observe()
-        parts.prober.sync(pod, seen, parts.state.ips)  # a kubelet that has just started asks again who is ready
+        # a kubelet that has just started resumes readiness probing
+        parts.prober.sync(pod, seen, parts.state.ips)
         parts.prober.stop_pod(pod.uid, liveness_only=True)
         untouched = not seen.containers and pod.has_ended
-        telling = None
+        status_task = None
         if seen.running:  # others would be said to have ended, and the scheduler would give their place away too early
-            telling = spawn(self._keep_telling(seen), f"readiness of ending pod {pod.full_name}")
+            status_task = spawn(self._keep_telling(seen), f"readiness of ending pod {pod.full_name}")
         try:
             await parts.stopper.stop_pod(pod, seen, self._verdict.grace if self._verdict else None)
         finally:
-            if telling is not None:
-                telling.cancel()
+            if status_task is not None:
+                status_task.cancel()
         seen = await self._observe()
         if seen.running:
             self._again_in(RETRY)
@@ -415,7 +426,7 @@ class PodWorker:
         parts.grant_resizes()
 
     async def _keep_telling(self, seen: PodSeen) -> None:
-        """A pod that has said goodbye to its clients fails its readiness probe, and then gets no new ones."""
+        """Publishes readiness during termination: a draining pod fails its probe, and then gets no new clients."""
         while True:
             self._tell_of_the_end(seen)
             await self._alarm.wait()

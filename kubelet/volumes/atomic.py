@@ -1,8 +1,8 @@
 """Changes all files of a directory at once.
 
-The files are in a folder with a timestamp; `..data` is a symlink to the current one, and each visible name is a symlink
-through `..data`. An update writes a new folder, replaces `..data` by a rename, and removes old files. A reader
-therefore sees either the old files or the new ones, never a mixture.
+The files are in a directory with a timestamp; `..data` is a symlink to the current one, and each visible name is a
+symlink through `..data`. An update writes a new directory, replaces `..data` by a rename, and removes old files. A
+reader therefore sees either the old files or the new ones, never a mixture.
 """
 
 import os
@@ -41,21 +41,21 @@ def write_atomically(target: Path, payload: Mapping[str, File], *, fs_group: int
     if current is not None and _same(current, payload):
         _link_visible(target, payload)
         return False
-    # Programs that read all folders leave it out by upstream's name, as with the pattern `..2*`.
-    folder = Path(tempfile.mkdtemp(prefix=time.strftime("..%Y_%m_%d_%H_%M_%S.", time.gmtime()), dir=target))
-    folder.chmod(0o755)
+    # Programs that read all directories leave it out by upstream's name, as with the pattern `..2*`.
+    directory = Path(tempfile.mkdtemp(prefix=time.strftime("..%Y_%m_%d_%H_%M_%S.", time.gmtime()), dir=target))
+    directory.chmod(0o755)
     for path, file in payload.items():
-        _write(folder, path, file, fs_group)
+        _write(directory, path, file, fs_group)
     fresh = target / NEW_DATA
     fresh.unlink(missing_ok=True)
-    fresh.symlink_to(folder.name)
+    fresh.symlink_to(directory.name)
     os.replace(fresh, target / DATA)
     _link_visible(target, payload)
     wanted = {path.split("/")[0] for path in payload}
     for entry in target.iterdir():
         if entry.is_symlink() and not entry.name.startswith("..") and entry.name not in wanted:
             entry.unlink()
-    if current is not None and current != folder:
+    if current is not None and current != directory:
         remove_tree(current)
     return True
 

@@ -29,7 +29,9 @@ GROUP = "pv.beta.kubernetes.io/gid"
 
 @dataclass(frozen=True, slots=True)
 class ClaimedVolume:
-    #: The path on this node: a folder, or a device file.
+    """A PVC, CSI or NFS volume, resolved to a path on this node."""
+
+    #: The path on this node: a directory, or a device file.
     path: str
     #: Whether the cluster has created it, so that fsGroup applies. A hostPath volume contains the host's own files.
     managed: bool
@@ -46,7 +48,7 @@ class ClaimedVolume:
     host_path: HostPath | None = None
     #: The name of a `local` PersistentVolume.
     local: str = ""
-    #: A further group for all containers of the pod.
+    #: A supplemental group for all containers of the pod.
     group: int | None = None
 
     @property
@@ -56,22 +58,23 @@ class ClaimedVolume:
 
 
 def claim_name(pod: Pod, volume: Volume) -> str:
-    """The name of the claim behind a pod's volume; empty if there is none."""
+    """Returns the name of the PVC behind a pod's volume; "" if there is none."""
     if volume.persistentVolumeClaim is not None:
         return volume.persistentVolumeClaim.claimName
     return f"{pod.metadata.name}-{volume.name}" if volume.ephemeral is not None else ""
 
 
 def is_claimed(pod: Pod, volume: Volume) -> bool:
-    """Whether there is something to find for it, or to ask a driver or server for."""
+    """Returns whether a volume is backed by a PVC, an inline CSI source or NFS."""
     return bool(claim_name(pod, volume)) or volume.csi is not None or volume.nfs is not None
 
 
 async def find_claimed(
     api: Api, pod: Pod, node: NodeFacts, csi: CsiVolumes, disks: Disks, standard: StandardVolumes | None = None
 ) -> dict[str, ClaimedVolume]:
-    """By the names of its volumes; mounts disks, NFS and CSI volumes first, side by side. Raises VolumeError and
-    StatusError once all others are mounted.
+    """Resolves and mounts a pod's PVC, NFS and CSI volumes concurrently, and returns them by name.
+
+    Raises VolumeError or StatusError, but only after all other volumes are mounted.
     """
 
     async def find(volume: Volume) -> ClaimedVolume:
@@ -132,9 +135,9 @@ async def _open(pod: Pod, name: str, source: Obj, read_only: bool, csi: CsiVolum
 
 async def _share(disks: Disks, pod: Pod, name: str, source: Obj, read_only: bool) -> ClaimedVolume:
     server, options = source["nfs"]["server"], [*(source.get("mountOptions") or ()), *["ro"] * read_only]
-    folder = f"{f'[{server}]' if ':' in server else server}:{source['nfs']['path']}"
+    export = f"{f'[{server}]' if ':' in server else server}:{source['nfs']['path']}"
     try:
-        at = await disks.share(pod.uid, name, folder, options)
+        at = await disks.share(pod.uid, name, export, options)
     except VolumeError as error:
         raise VolumeError(f'MountVolume.SetUp failed for volume "{name}" : {error}') from error
     return ClaimedVolume(at, False, NFS, read_only=read_only)
@@ -145,8 +148,10 @@ async def _bring(csi: CsiVolumes, pod: Pod, source: CsiSource) -> ClaimedVolume:
     try:
         path, managed = await csi.bring(pod, source)
     except VolumeError as error:
-        told = next((kind for kind in (NotAttachedYet, AttachLimitReached) if isinstance(error, kind)), VolumeError)
-        raise told(f"{failed} : {error}") from error
+        error_type = next(
+            (kind for kind in (NotAttachedYet, AttachLimitReached) if isinstance(error, kind)), VolumeError
+        )
+        raise error_type(f"{failed} : {error}") from error
     if source.is_block and not await probe(path, Path(path).is_block_device):
         raise VolumeError(f"{failed} : {path} is not a block device")
     plugin = f"kubernetes.io/csi:{source.driver}"
@@ -236,7 +241,7 @@ _HOST_PATH_TYPES: dict[str, tuple[Callable[[int], bool], str]] = {
 
 
 def check_host_path(source: HostPath) -> None:
-    """Creates what the type allows to create, then checks the type."""
+    """Validates a hostPath's type, first creating the path for the OrCreate types. Raises VolumeError."""
     path, kind = Path(source.path), (source.type or "").removesuffix("OrCreate")
     if not kind:
         return

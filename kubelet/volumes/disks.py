@@ -65,7 +65,10 @@ class Disks:
         return str(target)
 
     async def bring(self, uid: str, volume: str, disk: str, kind: str, options: Sequence[str], read_only: bool) -> str:
-        """Returns where. `kind`: "" for ext4. Raises VolumeError, and OSError if the disk cannot be read."""
+        """Mounts a block device for a pod, formatting it if blank, and returns the mount point.
+
+        `kind` is the filesystem type, "" for ext4. Raises VolumeError, or OSError if the device is unreadable.
+        """
         kind = kind or DEFAULT
         if not kind.isalnum():
             raise VolumeError(f"{kind!r} is no type of file system")
@@ -82,7 +85,7 @@ class Disks:
         return str(target)
 
     async def share(self, uid: str, volume: str, source: str, options: Sequence[str]) -> str:
-        """Returns where. `source`: the NFS server and its folder. Raises VolumeError."""
+        """Mounts the NFS export `source` (server:path) for a pod, and returns the mount point. Raises VolumeError."""
         target = self._root / "pods" / uid / "volumes/kubernetes.io~nfs" / volume
         async with self._locks.of(target):  # several of the pod's volumes may have the same claim
             if not await self.is_mounted(str(target)):
@@ -109,7 +112,7 @@ def _read_head(disk: str) -> None:
 
 
 async def grow(disk: str, mounted: str) -> None:
-    """Lets a mounted file system fill its disk. Raises VolumeError."""
+    """Expands a mounted filesystem to the size of its device. Raises VolumeError."""
     kind = (await _run("blkid", "-p", "-s", "TYPE", "-o", "value", disk)).output.decode().strip()
     match kind:
         case "ext2" | "ext3" | "ext4":

@@ -1,4 +1,4 @@
-"""Grows mounted file systems once the storage behind them has grown, which their claims tell."""
+"""Node-side volume expansion: resizes mounted filesystems when their PVCs show that the storage has grown."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ FAILED = "NodeResizeError"
 CONDITIONS = ("Resizing", "FileSystemResizePending", "ControllerResizeError", FAILED)
 #: On a claim: its volume does not have to grow on each node that has it.
 ON_NO_NODE = "volume.kubernetes.io/node-expansion-not-required"
-#: What a driver answers if the volume can never have this size.
+#: What a driver returns if the volume can never have this size.
 IMPOSSIBLE = (Code.INVALID_ARGUMENT, Code.OUT_OF_RANGE, Code.NOT_FOUND)
 
 
@@ -69,12 +69,14 @@ class Expander:
             self._sizes = {name: size for name, size in self._sizes.items() if name in held}
 
     async def look(self, name: str, record: DriverRecord | ClaimedVolume) -> None:
-        """`name` is that of the PersistentVolume. Raises StatusError."""
+        """Expands the PersistentVolume `name` on this node if needed, and updates its PVC's status. Raises
+        StatusError.
+        """
         spec = (await self._api.get(f"/api/v1/persistentvolumes/{name}"))["spec"]
-        holder = spec.get("claimRef")
-        if holder is None:  # somebody has released the volume while it is in use
+        claim_ref = spec.get("claimRef")
+        if claim_ref is None:  # somebody has released the volume while it is in use
             return
-        path = f"/api/v1/namespaces/{holder['namespace']}/persistentvolumeclaims/{holder['name']}"
+        path = f"/api/v1/namespaces/{claim_ref['namespace']}/persistentvolumeclaims/{claim_ref['name']}"
         claim = await self._api.get(path)
         status, meta = claim.get("status") or {}, claim["metadata"]
         state = (status.get("allocatedResourceStatuses") or {}).get("storage", "")
@@ -93,45 +95,48 @@ class Expander:
             begun["status"] = {"allocatedResourceStatuses": {"storage": PENDING[1]}}
             claim = await self._api.patch(f"{path}/status", begun, MERGE)
             status, meta = claim["status"], claim["metadata"]
-        about = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "uid": meta["uid"]}
-        about |= {"namespace": meta.get("namespace", ""), "name": meta["name"]}
+        reference = {"apiVersion": "v1", "kind": "PersistentVolumeClaim", "uid": meta["uid"]}
+        reference |= {"namespace": meta.get("namespace", ""), "name": meta["name"]}
         try:
             if isinstance(record, DriverRecord):
                 await self._grow(name, spec, record, wanted)
-            elif record.disk:  # a folder has the size of the disk that it is on
+            elif record.disk:  # a directory has the size of the disk that it is on
                 await disks.grow(record.disk, record.path)
         except VolumeError as error:
             text = f'MountVolume.NodeExpandVolume failed for volume "{name}" : {error}'
-            self._events.event(about, WARNING, "FileSystemResizeFailed", text)
+            self._events.event(reference, WARNING, "FileSystemResizeFailed", text)
             if state:
                 await self._tell_failure(path, claim, error, wanted)
             return
         self._sizes[name] = wanted
         left = [one for one in status.get("conditions") or () if one["type"] not in CONDITIONS]
-        told: Obj = {"capacity": {"storage": size["storage"]}, "allocatedResourceStatuses": {"storage": None}}
-        body = {"metadata": {"resourceVersion": meta["resourceVersion"]}, "status": {**told, "conditions": left}}
+        status_patch: Obj = {"capacity": {"storage": size["storage"]}, "allocatedResourceStatuses": {"storage": None}}
+        body = {
+            "metadata": {"resourceVersion": meta["resourceVersion"]},
+            "status": {**status_patch, "conditions": left},
+        }
         if not is_shared:
             await self._api.patch(f"{path}/status", body, MERGE)
         text = f'MountVolume.NodeExpandVolume succeeded for volume "{name}" '
-        self._events.event(about, NORMAL, "FileSystemResizeSuccessful", text)
+        self._events.event(reference, NORMAL, "FileSystemResizeSuccessful", text)
 
     async def _tell_failure(self, path: str, claim: Obj, error: VolumeError, size: int) -> None:
-        """Marks sizes that cannot be had here: then the resizer takes the smaller one that the user may ask for."""
+        """Marks sizes that cannot be had here: then the resizer takes the smaller one that the user may request."""
         if not isinstance(error, CallError) or not error.is_final:
             return
         status, wanted = claim["status"], storage(claim["spec"]["resources"]["requests"])
         others = [one for one in status.get("conditions") or () if one["type"] != FAILED]
         before = next((one for one in status.get("conditions") or () if one["type"] == FAILED), None)
         message = f"failed to expand pvc with {error}"
-        told: Obj = {}
+        status_patch: Obj = {}
         if before is None or before.get("message") != message:
             now = timestamps.format(self._clock.now())
             failed = {"type": FAILED, "status": "True", "lastTransitionTime": now, "message": message}
-            told["conditions"] = [*others, failed]
+            status_patch["conditions"] = [*others, failed]
         if error.code in IMPOSSIBLE or (before is not None and wanted != size):
-            told["allocatedResourceStatuses"] = {"storage": "NodeResizeInfeasible"}
-        if told:
-            await self._api.patch(f"{path}/status", {"status": told}, MERGE)
+            status_patch["allocatedResourceStatuses"] = {"storage": "NodeResizeInfeasible"}
+        if status_patch:
+            await self._api.patch(f"{path}/status", {"status": status_patch}, MERGE)
 
     async def _grow(self, name: str, spec: Obj, record: DriverRecord, size: int) -> None:
         source, driver = of_volume(name, spec, read_only=False), self._volumes.driver(record)

@@ -1,8 +1,8 @@
-"""What projected volumes get besides ConfigMaps and Secrets: tokens and certificates of the pod, and authorities.
+"""Credentials for projected volumes: ServiceAccount tokens, pod certificates and ClusterTrustBundles.
 
-Certificates (KEP-4317): for each `podCertificate` source the kubelet makes a key and a PodCertificateRequest, waits for
-the signer's answer, and asks again when the signer says so. Keys are only in memory and in the pod's volume. After a
-restart of the kubelet, every source gets a new certificate.
+For each `podCertificate` source (KEP-4317), the kubelet creates a key and a PodCertificateRequest, waits for the
+signer, and renews at the time that the signer sets. Keys exist only in memory and in the pod's volume. After a kubelet
+restart, every source gets a new certificate.
 """
 
 import asyncio
@@ -30,9 +30,9 @@ from kubelet.volumes.payload import NotYet, VolumeError
 
 log = logging.getLogger(__name__)
 REQUESTS = "/apis/certificates.k8s.io/v1/podcertificaterequests"
-#: Seconds until a certificate or token that could not be renewed is asked for again.
+#: Seconds until a certificate or token that could not be renewed is requested again.
 RETRY = 30.0
-#: So much later than the signer proposes, at random: otherwise all pods of a rollout would ask at once.
+#: So much later than the signer proposes, at random: otherwise all pods of a rollout would renew at once.
 SPREAD = 300.0
 _CURVES: dict[str, ec.EllipticCurve] = {
     "ECDSAP256": ec.SECP256R1(),
@@ -66,14 +66,14 @@ class _Credentials:
 
     key: bytes = b""
     chain: bytes = b""
-    #: When to ask for the next one.
+    #: When to request the next one.
     due: float = 0.0
-    #: The request that has no answer yet, "" for none.
+    #: The request that has no response yet, "" for none.
     asked: str = ""
     revision: int = 0
     #: The next key, and what the signer gets of it; kept while requests fail, since making one may take a second.
     made: tuple[bytes, bytes] | None = None
-    #: The signer's refusal, which is final.
+    #: The signer's denial, which is final.
     refusal: str = ""
     #: Reason of an event -> when it is to be sent.
     warnings: dict[str, float] = field(default_factory=dict)
@@ -89,7 +89,7 @@ class PodCertificates:
         self._known: dict[tuple[str, str, int], _Credentials] = {}
 
     async def get(self, pod: Pod, volume: str, place: int, source: CertificateSource) -> tuple[bytes, bytes]:
-        """The key and the chain in PEM, for the source at this place of the volume. Raises VolumeError."""
+        """Returns the PEM key and chain for the source at index `place` of a projected volume. Raises VolumeError."""
         known = self._known.setdefault((pod.uid, volume, place), _Credentials())
         await self._requests.ready()
         if known.asked:
@@ -147,9 +147,9 @@ class PodCertificates:
 
     def _take_answer(self, pod: Pod, request: _Request, known: _Credentials) -> None:
         status = request.status
-        for answer in status.conditions or ():
+        for condition in status.conditions or ():
             known.asked = ""
-            if answer.type == "Issued" and known.made is not None:
+            if condition.type == "Issued" and known.made is not None:
                 refresh = timestamps.parse(status.beginRefreshAt or "")
                 known.key, known.chain = known.made[0], b"".join(certificates(status.certificateChain))
                 known.made = None
@@ -157,9 +157,9 @@ class PodCertificates:
                 known.warnings = {_OVERDUE: refresh + 600, _EXPIRED: timestamps.parse(status.notAfter or "")}
                 return
             name = f"{request.metadata.namespace}/{request.metadata.name}"
-            why = f'reason="{answer.reason}", message="{answer.message}"'
-            known.refusal = f"PodCertificateRequest {name} was {answer.type.lower()}: {why}"
-            self._events.event(pod_reference(pod), WARNING, answer.type, known.refusal)
+            why = f'reason="{condition.reason}", message="{condition.message}"'
+            known.refusal = f"PodCertificateRequest {name} was {condition.type.lower()}: {why}"
+            self._events.event(pod_reference(pod), WARNING, condition.type, known.refusal)
 
     def renew_at(self, uid: str) -> float:
         mine = [one for (owner, *_), one in self._known.items() if owner == uid and one.chain]
@@ -171,7 +171,7 @@ class PodCertificates:
 
 
 def certificates(pem: str) -> list[bytes]:
-    """Each certificate in PEM, without the headers and texts around it. Raises VolumeError."""
+    """Splits a PEM bundle into certificates, dropping headers and surrounding text. Raises VolumeError."""
     try:
         return [one.public_bytes(serialization.Encoding.PEM) for one in x509.load_pem_x509_certificates(pem.encode())]
     except ValueError as error:
@@ -203,7 +203,10 @@ class _Token:
 
 
 async def new_token(api: Api, pod: Pod, audience: str, seconds: int) -> Obj:
-    """`token` and `expirationTimestamp` for the pod's account. Without an audience, it is for the apiserver."""
+    """Requests a pod-bound ServiceAccount token, and returns `token` and `expirationTimestamp`.
+
+    An empty audience means the apiserver.
+    """
     account = pod.spec.serviceAccountName or "default"
     path = f"/api/v1/namespaces/{pod.metadata.namespace}/serviceaccounts/{account}/token"
     spec = {
@@ -211,12 +214,15 @@ async def new_token(api: Api, pod: Pod, audience: str, seconds: int) -> Obj:
         "expirationSeconds": seconds,
         "boundObjectRef": {"kind": "Pod", "apiVersion": "v1", "name": pod.metadata.name, "uid": pod.uid},
     }
-    answer = await api.create(path, {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
-    return answer["status"]
+    response = await api.create(path, {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
+    return response["status"]
 
 
 class TokenStore:
-    """Tokens are renewed after 80 % of their lifetime or a day. If that fails, pods keep the one they have."""
+    """Caches ServiceAccount tokens, and renews them after 80% of their lifetime or a day.
+
+    If renewal fails, pods keep their current token.
+    """
 
     def __init__(self, api: Api, clock: Clock) -> None:
         self._api, self._clock = api, clock
@@ -252,8 +258,10 @@ BUNDLES = "/apis/certificates.k8s.io/v1/clustertrustbundles"
 
 
 class Grants:
+    """Provides the tokens, pod certificates and trust bundles of projected volumes."""
+
     def __init__(self, api: Api, clock: Clock, node: str, events: Events, changed: Wake) -> None:
-        """`changed` is called with the uid of a pod whose certificate or authorities may have changed."""
+        """`changed` is called with the uid of a pod whose certificate or trust bundles may have changed."""
         self._tokens = TokenStore(api, clock)
         self._certificates = PodCertificates(api, clock, node, events, changed)
         self._bundles = LateInformer(api, BUNDLES, TrustBundle, clock)
@@ -267,7 +275,10 @@ class Grants:
         self._bundles.add_handler(on_change)
 
     async def of(self, pod: Pod, volume: Volume) -> dict[int, dict[str, bytes]]:
-        """For each source of a projected volume, by its place: path -> content. Raises VolumeError, StatusError."""
+        """Returns a projected volume's credential files as {source index: {path: content}}.
+
+        Raises VolumeError or StatusError.
+        """
         found: dict[int, dict[str, bytes]] = {}
         for place, source in enumerate((volume.projected and volume.projected.sources) or ()):
             if (token := source.serviceAccountToken) is not None:
@@ -290,14 +301,17 @@ class Grants:
         await self._bundles.ready()
         if source.name is not None:
             bundle = self._bundles.get(source.name)
-            chosen, complaint = [bundle] if bundle is not None else [], f'clustertrustbundle "{source.name}" not found'
+            chosen, error_message = (
+                [bundle] if bundle is not None else [],
+                f'clustertrustbundle "{source.name}" not found',
+            )
         else:
             selector = from_label_selector(source.labelSelector)
             mine = [one for one in self._bundles.values() if one.spec.signerName == source.signerName]
             chosen = [one for one in mine if selector.matches(one.metadata.labels)]
-            complaint = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
+            error_message = "combination of signerName and labelSelector matched zero ClusterTrustBundles"
         if not chosen and not source.optional:
-            raise VolumeError(complaint)
+            raise VolumeError(error_message)
         return b"".join(sorted({one for bundle in chosen for one in certificates(bundle.spec.trustBundle)}))
 
     def renew_at(self, uid: str) -> float:

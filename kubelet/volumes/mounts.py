@@ -1,7 +1,7 @@
-"""Mounts and devices for the volumes of pods, the kernel's list of them, and subPaths, which links cannot lead out.
+"""Mount operations, block device links and symlink-safe subPaths for pod volumes.
 
-A subPath is opened one component at a time, never through a link, and the open descriptor is bind-mounted. So a
-container that replaces a directory by a symlink cannot redirect the mount.
+A subPath is opened one component at a time, never through a symlink, and the descriptor is bind-mounted. So a container
+that replaces a directory with a symlink cannot redirect the mount.
 """
 
 import contextlib
@@ -21,7 +21,7 @@ DEVICES = "volumeDevices"
 
 
 class Mounts(Protocol):
-    """This module, or a fake in tests without the right to mount."""
+    """The mount interface, implemented by this module and by a fake for unprivileged tests."""
 
     def bind(self, source: str, target: str, bidirectional: bool = False) -> None: ...
     def unmount(self, target: str) -> None: ...
@@ -37,7 +37,7 @@ def bind(source: str, target: str, bidirectional: bool = False) -> None:
 
 
 def tmpfs(target: str, size: int | None = None) -> None:
-    """A filesystem in memory. Kernels since 6.4 guarantee that it is never written to swap."""
+    """Mounts a tmpfs. Since Linux 6.4, it is never swapped out."""
     limit = f"size={size}" if size else ""
     try:
         mount("tmpfs", target, "tmpfs", 0, f"{limit},noswap".lstrip(","))
@@ -48,12 +48,15 @@ def tmpfs(target: str, size: int | None = None) -> None:
 
 
 def huge_pages(target: str, page: int, size: int | None = None) -> None:
-    """`page` is the page size in bytes."""
+    """Mounts a hugetlbfs. `page` is the page size in bytes."""
     mount("nodev", target, "hugetlbfs", 0, f"pagesize={page}" + (f",size={size}" if size else ""))
 
 
 def mount_points(below: Path) -> list[str]:
-    """Deepest first, though the kernel lists real paths: a missed one would be emptied with the folder of its pod."""
+    """Returns the mount points at and below a path, deepest first.
+
+    Resolves symlinks, as the kernel lists real paths: a missed mount would be emptied along with the pod's directory.
+    """
     real = os.path.join(os.path.realpath(below.parent), below.name)
     found = mount_table.points_below(real, mount_table.read(), itself=True)
     return [f"{below}{point.removeprefix(real)}" for point in reversed(found)]
@@ -74,7 +77,7 @@ def unmount_all(mounts: Mounts, below: Path) -> None:
 
 
 def open_subpath(root: Path, relative: str, create_mode: int | None) -> int:
-    """Opens root/relative (O_PATH). Missing folders are created if there is a mode for them. Raises VolumeError."""
+    """Opens root/relative (O_PATH). Missing directories are created if there is a mode for them. Raises VolumeError."""
     parts = [p for p in relative.split("/") if p not in ("", ".")]
     if ".." in parts:
         raise VolumeError(f'subPath "{relative}" must not contain ".."')
@@ -87,7 +90,10 @@ def open_subpath(root: Path, relative: str, create_mode: int | None) -> int:
 
 
 def read_file(root: Path, relative: str, limit: int) -> bytes | None:
-    """None if it does not exist. Containers write here: links, pipes and files over `limit` bytes are refused."""
+    """Reads a file from a container-writable volume; None if it does not exist.
+
+    Raises VolumeError for symlinks, pipes and files over `limit` bytes.
+    """
     try:
         found = open_subpath(root, relative, None)
     except FileNotFoundError:
@@ -120,7 +126,7 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
                 return
             if str(target) in mount_points(target):
                 unmount(str(target))
-            # It may have been made for a file, and now there is a folder: a ConfigMap may have lost the key.
+            # It may have been made for a file, and now there is a directory: a ConfigMap may have lost the key.
             target.rmdir() if target.is_dir() else target.unlink()
         target.parent.mkdir(parents=True, exist_ok=True)
         if stat.S_ISDIR(wanted.st_mode):
@@ -133,8 +139,8 @@ def bind_subpath(root: Path, relative: str, target: Path, bidirectional: bool = 
 
 
 def show_device(root: Path, uid: str, plugin: str, volume: str, device: str) -> None:
-    """Links to a block device, where tools look for it: in the pod's folder and in that of the volume's plugin, such as
-    `kubernetes.io/local-volume`. Upstream has a mount there, but a link needs no care after a crash. Raises OSError.
+    """Links to a block device, where tools look for it: in the pod's directory and in that of the volume's plugin, such
+    as `kubernetes.io/local-volume`. Upstream has a mount there, but a link needs no care after a crash. Raises OSError.
     """
     name = plugin.partition(":")[0].replace("/", "~")
     for link in (root / "pods" / uid / DEVICES / name / volume, _of_volume(root, name, volume) / uid):
@@ -145,13 +151,13 @@ def show_device(root: Path, uid: str, plugin: str, volume: str, device: str) -> 
 
 
 def hide_devices(root: Path, uid: str) -> None:
-    """Removes the links of a pod outside its folder, which must still be there: it tells their names."""
+    """Removes a pod's block device links from the plugin directories. Needs the pod's directory, which names them."""
     for link in (root / "pods" / uid / DEVICES).glob("*/*"):
-        folder = _of_volume(root, link.parent.name, link.name)
-        (folder / uid).unlink(missing_ok=True)
+        directory = _of_volume(root, link.parent.name, link.name)
+        (directory / uid).unlink(missing_ok=True)
         with contextlib.suppress(OSError):  # other pods use the volume, or a device of this plugin
-            folder.rmdir()
-            folder.parent.rmdir()
+            directory.rmdir()
+            directory.parent.rmdir()
 
 
 def _of_volume(root: Path, plugin: str, volume: str) -> Path:

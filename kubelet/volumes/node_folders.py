@@ -23,7 +23,7 @@ from kubelet.volumes.mounts import Mounts, unmount_all
 from kubelet.volumes.standard import StandardVolumes, TrashEntry
 
 log = logging.getLogger(__name__)
-#: Seconds until the next try if a pod still uses a folder, or an answer could not be sent.
+#: Seconds until the next try if a pod still uses a directory, or a response could not be sent.
 RETRY = 5.0
 #: Seconds between two checks of the trash.
 PURGE_PERIOD = 30.0
@@ -39,7 +39,7 @@ class NodeFolders:
         mounter: Mounts,
         in_use: Callable[[str], bool],
     ) -> None:
-        """`in_use` returns whether a pod of this node uses the folder at this path."""
+        """`in_use` returns whether a pod of this node uses the directory at this path."""
         self.place = volumes.directory
         self._volumes = volumes
         self._node, self._api, self._clock = node, api, clock
@@ -50,14 +50,14 @@ class NodeFolders:
         self._removing = asyncio.Lock()
 
     def told(self, node: Obj | None) -> None:
-        """Called with each new state of the Node."""
+        """Reads provisioning requests from the annotations of an updated Node."""
         annotations = node["metadata"].get("annotations") or {} if node is not None else {}
         self._orders = {name: text for name, text in node_folders.notes(annotations).items() if text in ORDERS}
         if self._orders:
             self._wake.set()
 
     async def run(self) -> None:
-        """Runs for ever; sleeps while there are no requests."""
+        """Handles volume creation and deletion requests until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
                 await self._wake.wait()
@@ -97,13 +97,13 @@ class NodeFolders:
         path = self.place / name
         while self._orders.get(name) == order:
             if order == MAKE:
-                answer = await isolated(self.place, _make, path)
+                response = await isolated(self.place, _make, path)
             else:
                 async with self._removing:  # removing much data keeps the disk busy
-                    answer = await isolated(self, self._remove, path, order == DISCARD)
+                    response = await isolated(self, self._remove, path, order == DISCARD)
             try:
-                if answer:
-                    note = {"metadata": {"annotations": {PREFIX + name: answer}}}
+                if response:
+                    note = {"metadata": {"annotations": {PREFIX + name: response}}}
                     await self._api.patch(node_path(self._node), note)
                     break
             except failures() as error:
@@ -114,7 +114,7 @@ class NodeFolders:
             self._wake.set()
 
     def _remove(self, path: Path, only_empty: bool) -> str:
-        """Returns the answer; "" while the folder is in use. Blocks."""
+        """Returns the response; "" while the directory is in use. Blocks."""
         if self._in_use(str(path)):
             return ""
         try:
@@ -127,7 +127,8 @@ class NodeFolders:
             return GONE
         except OSError as error:
             log.warning("cannot remove the folder of volume %s: %s", path.name, error)
-            return GONE if only_empty else ""  # the folder contains files that we did not expect, so it is not removed
+            # the directory contains files that we did not expect, so it is not removed
+            return GONE if only_empty else ""
         return "" if path.exists() else GONE
 
     def _delete(self, path: Path) -> None:
@@ -140,11 +141,12 @@ class NodeFolders:
 
 
 def _make(path: Path) -> str:
-    """Returns the answer. By then the folder is durable."""
+    """Creates a volume directory durably, and returns the response for the provisioner."""
     try:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
         path.mkdir(exist_ok=True)
-        path.chmod(0o777)  # containers may run as any user; the parent folder keeps other users of the host out
+        # containers may run as any user; the parent directory keeps other users of the host out
+        path.chmod(0o777)
         sync_directory(path.parent)
         sync_directory(path.parent.parent)
     except OSError as error:

@@ -1,9 +1,10 @@
-"""fsGroup: gives a volume's files to the group, and sets folders so that new files inherit the group.
+"""Applies fsGroup: changes the group of a volume's files, and sets setgid so that new files inherit it.
 
-Containers of other pods may change the volume at the same time. Each file is therefore changed through its descriptor
-and links are not followed: a link could otherwise give away a file of the host.
+Other pods may modify the volume concurrently. Each file is therefore changed through its descriptor, without following
+symlinks, which could point to host files.
 
-Storage may keep its owners, as an NFS server does that trusts no root. Like upstream, the pod gets it as it is.
+Storage may reject ownership changes, as NFS does with root squashing. As in upstream, the pod then gets the volume
+unchanged.
 """
 
 import logging
@@ -20,26 +21,26 @@ FILE_MODE = 0o660
 
 
 def give_to_group(path: Path, group: int | None, *, only_if_root_differs: bool = False) -> None:
-    """`only_if_root_differs`: changes nothing if `path` itself belongs to the group already."""
+    """Applies fsGroup recursively. With `only_if_root_differs`, does nothing if `path` itself already matches."""
     if group is None:
         return
-    root, refusal = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC), ""
+    root, last_error = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC), ""
     try:
         found = os.fstat(root)
         if only_if_root_differs and found.st_gid == group and found.st_mode & FOLDER_MODE == FOLDER_MODE:
             return
-        # The root folder is changed last, as a sign that everything in it is done.
+        # The root directory is changed last, as a sign that everything in it is done.
         for parent, name in chain(deepest_first(root, through_mounts=True), [(root, ".")]):
             try:
                 _give_entry(parent, name, group)
             except FileNotFoundError:
                 pass  # another process has just removed it
             except OSError as error:
-                refusal = f"{name}: {error.strerror}"
+                last_error = f"{name}: {error.strerror}"
     finally:
         os.close(root)
-    if refusal:
-        log.warning("not all of %s can be given to group %d: %s", path, group, refusal)
+    if last_error:
+        log.warning("not all of %s can be given to group %d: %s", path, group, last_error)
 
 
 def _give_entry(parent: int, name: str, group: int) -> None:

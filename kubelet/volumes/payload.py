@@ -15,11 +15,11 @@ class VolumeError(Exception):
 
 
 class NotYet(VolumeError):
-    """Others are still at work for the volume, which only is an event if it lasts."""
+    """The volume is waiting for another component. An event is only recorded if this persists."""
 
 
 class NotAttachedYet(NotYet):
-    """These are the attach/detach controller and the driver's attacher."""
+    """The attach/detach controller and the CSI attacher have not attached the volume yet."""
 
 
 class NodeIsFull(NotAttachedYet):
@@ -27,7 +27,7 @@ class NodeIsFull(NotAttachedYet):
 
 
 class AttachLimitReached(VolumeError):
-    """The node has been full for long: the pod must run elsewhere."""
+    """The node has been at its volume attach limit for too long: the pod must run elsewhere."""
 
 
 def is_payload_volume(volume: Volume) -> bool:
@@ -42,7 +42,9 @@ def _sources(volume: Volume) -> Sequence[ProjectedSource]:
 
 
 def named_objects(pod: Pod) -> set[ObjectKey]:
-    """The ConfigMaps and Secrets that the pod needs: for the volumes it uses, and for its containers' environment."""
+    """Returns the ConfigMaps and Secrets that the pod needs: for the volumes it uses, and for its containers'
+    environment.
+    """
     sources, namespace = [one for volume in pod.used_volumes() for one in _sources(volume)], pod.metadata.namespace
     found = {("configmaps", namespace, one.configMap.name) for one in sources if one.configMap is not None}
     found |= {("secrets", namespace, one.secret.secretName or one.secret.name) for one in sources if one.secret}
@@ -58,7 +60,10 @@ def volume_payload(
     node: NodeFacts,
     pod_ips: tuple[str, ...] = (),
 ) -> dict[str, File]:
-    """`granted`: the private files of a projected volume, by the place of their source."""
+    """Returns the files of a configMap, secret, downwardAPI or projected volume, by path.
+
+    `granted` holds the credential files of a projected volume, by source index.
+    """
     mode = volume.projected.defaultMode if volume.projected is not None else None
     out: dict[str, File] = {}
     for place, source in enumerate(_sources(volume)):

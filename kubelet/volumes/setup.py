@@ -2,7 +2,7 @@
 at its end.
 
 Everything is in <root>/pods/<uid>, so removal needs no other information, also after a restart of the kubelet: all
-mounts below the folder are unmounted, then the folder is removed, never through a mount.
+mounts below the directory are unmounted, then the directory is removed, never through a mount.
 
 A volume's filesystem may stop responding. Calls that touch one go through `component_base.isolated_io`: checks with the
 path as their key, changes with the pod's uid. Refreshing a running pod's tokens and ConfigMaps touches no other volume.
@@ -53,6 +53,8 @@ class Mounter(Mounts, Protocol):
 
 
 class PodVolumes:
+    """Sets up, refreshes and tears down the volumes of this node's pods."""
+
     def __init__(
         self,
         root: Path,
@@ -77,15 +79,18 @@ class PodVolumes:
         return self._root / "pods" / uid
 
     def prepared(self, uid: str) -> Mapping[str, str]:
-        """The paths of the pod's volumes that are set up, by their names."""
+        """Returns the paths of the pod's volumes that are set up, by their names."""
         return self._paths.get(uid, {})
 
     def claimed(self, uid: str) -> Mapping[str, ClaimedVolume]:
-        """What stands behind the pod's claims, by the names of its volumes."""
+        """Returns a pod's resolved PVC, CSI and NFS volumes, by volume name."""
         return self._claimed.get(uid, {})
 
     async def set_up(self, pod: Pod, pod_ips: tuple[str, ...]) -> None:
-        """Raises VolumeError, but updates what the pod has already: tokens must not expire for a lost ConfigMap."""
+        """Mounts a pod's volumes and refreshes their contents.
+
+        Raises VolumeError, but updates the other volumes first: tokens must not expire because a ConfigMap is missing.
+        """
         used, errors = pod.used_volumes(), list[VolumeError]()
         try:
             objects = await self._objects.acquire(pod.uid, named_objects(pod))
@@ -162,8 +167,8 @@ class PodVolumes:
                 paths[volume.name] = self._prepare(pod, volume)
                 if volume.name in payloads:
                     group = pod.spec.securityContext.fsGroup
-                    write_atomically(folder := Path(paths[volume.name]), payloads[volume.name], fs_group=group)
-                    _make_mount_points(pod, volume.name, folder)
+                    write_atomically(directory := Path(paths[volume.name]), payloads[volume.name], fs_group=group)
+                    _make_mount_points(pod, volume.name, directory)
                 status = "success"
             except (OSError, ValueError, VolumeError) as error:
                 errors.append(_at(volume.name, error))
@@ -189,7 +194,7 @@ class PodVolumes:
     def _prepare(self, pod: Pod, volume: Volume) -> str:
         security = pod.spec.securityContext
         group = security.fsGroup
-        # The containers' folder tells whether the pod has started, also after a restart of the kubelet.
+        # The containers' directory tells whether the pod has started, also after a restart of the kubelet.
         begins = pod.uid not in self._paths and not (self.pod_dir(pod.uid) / "containers").exists()
         if volume.hostPath is not None:
             return self._host_path(volume.hostPath).path
@@ -212,7 +217,7 @@ class PodVolumes:
         fresh = begins or not path.exists()
         path.mkdir(parents=True, exist_ok=True)
         if medium and str(path) not in self._mounter.mount_points(path):
-            fresh = True  # also after a reboot, when only the folder is left
+            fresh = True  # also after a reboot, when only the directory is left
             if medium.startswith("HugePages"):
                 self._mounter.huge_pages(str(path), _page_size(pod, medium), size)
             else:
@@ -238,16 +243,16 @@ class PodVolumes:
         return {*self.prepared(uid).values(), *(one.disk or one.directory for one in self.claimed(uid).values())}
 
     def local(self) -> dict[str, ClaimedVolume]:
-        """The `local` PersistentVolumes into which pods write here, by name."""
+        """Returns the `local` PersistentVolumes into which pods write here, by name."""
         found = [one for volumes in self._claimed.values() for one in volumes.values()]
         return {one.local: one for one in found if one.local and not one.read_only}
 
     def in_use(self, path: str) -> bool:
-        """Whether a pod of this node uses this volume. Other threads may ask while pods come and go."""
+        """Returns whether a pod on this node uses the volume at `path`. Safe to call from other threads."""
         return any(path in self._sources(uid) for uid in [*self._paths, *self._claimed])
 
     def env_files(self, pod: Pod, container: Container) -> dict[tuple[str, str], bytes | None]:
-        """The files that the container's variables refer to, by volume and path. Blocks. Raises ConfigError."""
+        """Returns the files that the container's variables refer to, by volume and path. Blocks. Raises ConfigError."""
         found: dict[tuple[str, str], bytes | None] = {}
         for variable in container.env or ():
             ref = variable.valueFrom.fileKeyRef if variable.valueFrom is not None else None
@@ -270,7 +275,10 @@ class PodVolumes:
         images: Mapping[str, str],
         recursive_read_only: bool = False,
     ) -> list[cri.Mount]:
-        """`images`: ids by volume. `recursive_read_only`: whether the runtime supports it. Blocks: binds subPaths."""
+        """Returns a container's CRI mounts. Blocks to bind-mount subPaths.
+
+        `images` holds image IDs by volume name. `recursive_read_only` says whether the runtime supports that.
+        """
         out: list[cri.Mount] = []
         paths = self.prepared(pod.uid)
         fixed = {volume.name for volume in pod.spec.volumes or () if is_payload_volume(volume)}
@@ -304,7 +312,7 @@ class PodVolumes:
         return out
 
     def devices(self, pod: Pod, container: Container) -> list[cri.Device]:
-        """The container's volumeDevices."""
+        """Returns the container's volumeDevices."""
         pairs = [(wanted, self.claimed(pod.uid)[wanted.name]) for wanted in container.volumeDevices or ()]
         return [
             cri.Device(
@@ -314,7 +322,7 @@ class PodVolumes:
         ]
 
     def renew_at(self, uid: str) -> float:
-        """When the pod's volumes have to be set up again, though nothing happened; infinite for never."""
+        """Returns when a pod's volumes next need a credential renewal or CSI republish; infinity if never."""
         return min(self._grants.renew_at(uid), self._csi.renew_at(uid))
 
     async def tear_down(self, uid: str) -> None:
@@ -333,13 +341,13 @@ class PodVolumes:
         remove_tree(self.pod_dir(uid))
 
     def present(self) -> list[str]:
-        """The uids of pods that have a folder here."""
-        folder = self._root / "pods"
-        return [entry.name for entry in folder.iterdir()] if folder.is_dir() else []
+        """Returns the uids of pods that have a directory here."""
+        directory = self._root / "pods"
+        return [entry.name for entry in directory.iterdir()] if directory.is_dir() else []
 
 
 def _make_mount_points(pod: Pod, name: str, folder: Path) -> None:
-    """Folders for what containers mount below this volume: it is read-only, so the runtime cannot make them."""
+    """Directories for what containers mount below this volume: it is read-only, so the runtime cannot make them."""
     for container in pod.all_containers():
         mounts = container.volumeMounts or ()
         places = [(one.name, Path(os.path.normpath("/" + one.mountPath.lstrip("/")))) for one in mounts]
@@ -355,7 +363,7 @@ def _at(name: str, error: Exception) -> VolumeError:
 
 
 def plugin_name(volume: Volume, claimed: ClaimedVolume | None) -> str:
-    """Upstream's, for metrics."""
+    """Returns upstream's volume plugin name, for metrics."""
     if claimed is not None:
         return claimed.plugin
     if volume.image is not None:

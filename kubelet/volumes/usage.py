@@ -1,4 +1,4 @@
-"""How full the volumes of pods are, for statistics. Measured only if somebody asks, and at most once a minute."""
+"""Volume usage statistics, measured on demand and at most once a minute."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ from kubelet.volumes.setup import PodVolumes
 from skiff_pb.csi import csi_pb2 as csi
 
 PERIOD = 60.0
-#: Seconds for a driver's answer: other volumes are measured after it.
+#: Seconds for a driver's response: other volumes are measured after it.
 PATIENCE = 5.0
 #: Likewise for the response of a filesystem.
 STATFS_SECONDS = 2.0
@@ -26,7 +26,7 @@ STATFS_SECONDS = 2.0
 
 @dataclass(frozen=True, slots=True)
 class VolumeUse:
-    """In bytes and inodes. Volumes on the same disk share its capacity."""
+    """A volume's capacity and usage, in bytes and inodes. Volumes on the same disk share its capacity."""
 
     capacity: int = 0
     available: int = 0
@@ -46,7 +46,7 @@ class VolumeMeter:
         self._figures = LastFigures(self._measure, clock, PERIOD)
 
     async def look(self, pods: Collection[Pod], claims_only: bool = False) -> dict[tuple[str, str], VolumeUse]:
-        """By the pod's uid and the volume's name. `claims_only`: without adding up the files of an emptyDir."""
+        """Returns volume statistics by (pod UID, volume name). `claims_only` avoids walking emptyDirs: PVCs only."""
         self._ready = {
             (pod.uid, volume.name): (pod, volume, path)
             for pod in pods
@@ -71,7 +71,7 @@ class VolumeMeter:
         return await isolated(path, measure, path, None)
 
     async def _ask(self, record: DriverRecord) -> VolumeUse | None:
-        """What the driver says; None if it does not measure its volumes."""
+        """Calls NodeGetVolumeStats; returns None if the CSI driver does not support it."""
         driver = self._csi.driver(record)
         async with asyncio.timeout(PATIENCE):
             if not await driver.can(CAN.GET_VOLUME_STATS):
@@ -79,8 +79,8 @@ class VolumeMeter:
         request = csi.NodeGetVolumeStatsRequest(
             volume_id=record.volumeHandle, volume_path=record.target, staging_target_path=record.staging
         )
-        answer: csi.NodeGetVolumeStatsResponse = await driver.call("NodeGetVolumeStats", request, PATIENCE)
-        by_unit = {one.unit: one for one in answer.usage}
+        response: csi.NodeGetVolumeStatsResponse = await driver.call("NodeGetVolumeStats", request, PATIENCE)
+        by_unit = {one.unit: one for one in response.usage}
         size = by_unit.get(csi.VolumeUsage.BYTES, csi.VolumeUsage())
         files = by_unit.get(csi.VolumeUsage.INODES, csi.VolumeUsage())
         return VolumeUse(size.total, size.available, size.used, files.total, files.available, files.used)

@@ -1,1 +1,1 @@
-"""Devices that drivers offer on nodes, and how claims get them (dynamic resource allocation). `search.py` decides."""
+"""Dynamic resource allocation (DRA): tracks published devices and allocates them to ResourceClaims."""

@@ -28,7 +28,7 @@ class ExtendedClaim:
 
 
 def extended_claim(pod: Pod, classes: Mapping[str, str]) -> ExtendedClaim:
-    """`classes`: by the resources that are to come from a claim."""
+    """Builds the ResourceClaim for a pod's extended resources. `classes` maps resource to DeviceClass name."""
     requests: list[Obj] = []
     mappings: list[Obj] = []
     for resource, name in sorted(classes.items()):

@@ -1,4 +1,4 @@
-"""What nodes can use of the pools of devices that drivers publish in ResourceSlices. Pure."""
+"""DRA resource pools: the devices in ResourceSlices that a node can use, and their capacity. No I/O."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,14 +15,16 @@ Amounts = Mapping[str, Quantity]
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Pool:
-    """The newest generation of a pool; its slices by name, in which order drivers want devices to be used."""
+    """The newest generation of a resource pool. Slices are sorted by name, the order in which drivers
+    want them used.
+    """
 
     driver: str
     name: str
     slices: Sequence[SliceSpec]
 
     def complaint(self, here: Sequence[SliceSpec]) -> str:
-        """Why no device of the pool can be used now; `here` are the slices that a node reaches."""
+        """Returns why the pool is unusable now, or "". `here` are the slices accessible from the node."""
         if len(self.slices) != self.slices[0].pool.resourceSliceCount:
             return "being updated"  # by its driver, which has not published all of it yet
         devices = [device.name for part in here for device in part.devices]
@@ -37,6 +39,8 @@ class Pool:
 
 @dataclass(frozen=True, slots=True)
 class Offer:
+    """A device accessible from a node, with its ResourceSlice and pool."""
+
     id: DeviceId
     device: Device
     slice: SliceSpec
@@ -45,14 +49,14 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class InUse:
-    """What claims have. Devices of which several may have shares are in `shares`, with what is taken of them."""
+    """The devices allocated to ResourceClaims. `shares` holds the consumed capacity of shared devices."""
 
     devices: Counter[DeviceId] = field(default_factory=Counter)
     shares: dict[DeviceId, dict[str, Quantity]] = field(default_factory=dict)
     _sharing: Counter[DeviceId] = field(default_factory=Counter)
 
     def count(self, results: Sequence[DeviceResult], step: int) -> None:
-        """`step` is 1 when a claim gets them, and -1 when it gives them back. After an error, none is counted."""
+        """Adds (`step` 1) or removes (-1) allocation results. Changes nothing if it raises."""
         held = [one for one in results if not one.adminAccess]  # which leaves a device free
         read = [{name: Quantity.parse(text) * step for name, text in one.consumedCapacity.items()} for one in held]
         for one, amounts in zip(held, read, strict=True):
@@ -68,7 +72,7 @@ class InUse:
 
 
 def newest(slices: Iterable[ResourceSlice]) -> list[Pool]:
-    """By driver and name, in which order they are used."""
+    """Groups ResourceSlices into pools of the newest generation, in allocation order: by driver and name."""
     parts: dict[tuple[str, str], list[ResourceSlice]] = defaultdict(list)
     for one in slices:
         parts[one.spec.driver, one.spec.pool.name].append(one)
@@ -81,13 +85,13 @@ def newest(slices: Iterable[ResourceSlice]) -> list[Pool]:
 
 
 def offers(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple[list[Offer], str]:
-    """The devices that a node can use, those with binding conditions last, as they may prove to be unusable.
+    """Returns the devices that a node can use, and a message about a currently unusable pool of the node, or "".
 
-    Also a sentence about a pool that has devices for the node, but cannot be used now; "" if there is none.
+    Devices with binding conditions come last, as they may prove unusable.
     """
     usual: list[Offer] = []
     late: list[Offer] = []
-    trouble = ""
+    pool_error = ""
     for pool in pools:
         here = [
             part
@@ -95,8 +99,8 @@ def offers(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple
             if part.sharedCounters
             or any(_reaches(x, node, labels) for x in (part.devices if part.perDeviceNodeSelection else [part]))
         ]
-        if here and (complaint := pool.complaint(here)):
-            trouble = trouble or f"resource pool {pool.driver}/{pool.name} is currently {complaint}"
+        if here and (reason := pool.complaint(here)):
+            pool_error = pool_error or f"resource pool {pool.driver}/{pool.name} is currently {reason}"
             continue
         own = [
             Offer((pool.driver, pool.name, device.name), device, part, pool)
@@ -105,7 +109,7 @@ def offers(pools: Iterable[Pool], node: str, labels: Mapping[str, str]) -> tuple
             if not part.perDeviceNodeSelection or _reaches(device, node, labels)
         ]
         (late if any(one.device.bindingConditions for one in own) else usual).extend(own)
-    return usual + late, trouble
+    return usual + late, pool_error
 
 
 def _reaches(place: SliceSpec | Device, node: str, labels: Mapping[str, str]) -> bool:
@@ -115,7 +119,7 @@ def _reaches(place: SliceSpec | Device, node: str, labels: Mapping[str, str]) ->
 
 
 def free_counters(pool: Pool, used: InUse) -> Counters:
-    """What the claimed devices have left of the pool's shared counters (KEP-4815)."""
+    """Returns the pool's shared counters minus the consumption of allocated devices (KEP-4815)."""
     left = {
         (shared.name, name): Quantity.parse(counter["value"])
         for part in pool.slices
@@ -142,17 +146,17 @@ def consumed_counters(devices: Iterable[Device]) -> Counters:
 
 
 def consumed_capacity(wanted: Mapping[str, str], offer: Offer) -> Amounts | None:
-    """What a request takes of each capacity, in the steps that the device gives; None if it cannot (KEP-5075).
+    """Returns the device capacity that a request consumes, rounded up by the requestPolicy (KEP-5075).
 
-    Names may have the driver as their domain, or none.
+    Returns None if the device cannot satisfy the request. Capacity names may have the driver as their domain, or none.
     """
     driver = f"{offer.id[0]}/"
-    asked = {name.removeprefix(driver): Quantity.parse(amount) for name, amount in wanted.items()}
-    found = {}
+    requested = {name.removeprefix(driver): Quantity.parse(amount) for name, amount in wanted.items()}
+    consumed = {}
     for name, capacity in offer.device.capacity.items():
-        least, policy = asked.pop(name.removeprefix(driver), None), capacity.get("requestPolicy") or {}
+        least, policy = requested.pop(name.removeprefix(driver), None), capacity.get("requestPolicy") or {}
         if least is None and "default" in policy:
-            found[name] = Quantity.parse(policy["default"])
+            consumed[name] = Quantity.parse(policy["default"])
             continue
         whole = Quantity.parse(capacity["value"])
         least = least or whole
@@ -163,8 +167,8 @@ def consumed_capacity(wanted: Mapping[str, str], offer: Offer) -> Amounts | None
             amount = _in_steps(least, {key: Quantity.parse(value) for key, value in limits.items()})
         if amount is None or amount > whole:
             return None
-        found[name] = amount
-    return None if asked else found
+        consumed[name] = amount
+    return None if requested else consumed
 
 
 def _in_steps(amount: Quantity, limits: Mapping[str, Quantity]) -> Quantity | None:

@@ -1,4 +1,4 @@
-"""Finds devices for claims on one node. Pure.
+"""The DRA allocator: finds devices for ResourceClaims on one node by backtracking. No I/O.
 
 It tries the devices in the order in which their drivers list them, and the alternatives of a request in the claim's
 order. If a later request finds nothing, it takes other devices for the earlier ones.
@@ -33,16 +33,16 @@ class Chosen:
 
 
 def is_for(request: str, names: Sequence[str]) -> bool:
-    """Whether a request, or an alternative of one, is among these; no names mean all."""
+    """Returns whether `names` includes a device request or its parent request. Empty `names` match all."""
     return not names or not {request, request.partition("/")[0]}.isdisjoint(names)
 
 
 class TooManyTries(Exception):
-    """Other combinations of devices might have been possible."""
+    """The allocator gave up before it had tried all combinations of devices."""
 
 
 class Impossible(Exception):
-    """What is wrong with a claim, or with a pool of which it wants all devices; no node can help."""
+    """A ResourceClaim cannot be allocated on any node, due to itself or a pool whose devices it requests in full."""
 
 
 #: Whether a device fulfils the selectors of a request and of its class.
@@ -51,6 +51,8 @@ Selects = Callable[[ResourceClaim, DeviceSubRequest, Offer], bool]
 
 @dataclass(slots=True)
 class Search:
+    """A backtracking search for devices that satisfy a pod's ResourceClaims on one node."""
+
     claims: Sequence[ResourceClaim]
     offers: Sequence[Offer]
     #: Why the devices of a pool are not among the offers; "" if nothing is missing.
@@ -68,8 +70,9 @@ class Search:
     _alike: dict[int, list[str | None]] = field(default_factory=dict)
 
     def run(self) -> list[list[Chosen]] | None:
-        """The devices of each claim; None if the node lacks them. Raises TooManyTries, Impossible, and what `selects`
-        raises.
+        """Returns the selected devices of each ResourceClaim, or None if the node lacks them.
+
+        Raises `TooManyTries`, `Impossible`, and whatever `selects` raises.
         """
         self._chosen = [[] for _ in self.claims]
         requests = sum(len(request.choices) for claim in self.claims for request in claim.spec.devices.requests or ())
@@ -206,21 +209,21 @@ def _agree(constraint: Constraint, chosen: Sequence[Chosen]) -> bool:
 
 
 def allocation(claim: ResourceClaim, chosen: Sequence[Chosen], classes: Mapping[str, DeviceClass], node: str) -> Obj:
-    """As it is written into the claim's status."""
+    """Builds a ResourceClaim's status.allocation from the selected devices."""
     results: list[Obj] = []
-    for one in chosen:
-        (driver, pool, name), device = one.offer.id, one.offer.device
-        results.append({"request": one.request, "driver": driver, "pool": pool, "device": name})
+    for selected in chosen:
+        (driver, pool, name), device = selected.offer.id, selected.offer.device
+        results.append({"request": selected.request, "driver": driver, "pool": pool, "device": name})
         if device.allowMultipleAllocations:
             results[-1]["shareID"] = uuid4()
-            if one.consumed:
-                results[-1]["consumedCapacity"] = {name: str(amount) for name, amount in one.consumed.items()}
+            if selected.consumed:
+                results[-1]["consumedCapacity"] = {name: str(amount) for name, amount in selected.consumed.items()}
         for field_name in ("bindingConditions", "bindingFailureConditions"):
             if conditions := getattr(device, field_name):
                 results[-1][field_name] = conditions
-        if one.wanted.adminAccess:
+        if selected.wanted.adminAccess:
             results[-1]["adminAccess"] = True
-        if fields := [msgspec.to_builtins(toleration) for toleration in one.wanted.tolerations]:
+        if fields := [msgspec.to_builtins(toleration) for toleration in selected.wanted.tolerations]:
             results[-1]["tolerations"] = [{k: v for k, v in each.items() if v is not None} for each in fields]
     devices: Obj = {"results": results}
     if config := _config(claim, chosen, classes):

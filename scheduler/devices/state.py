@@ -1,4 +1,4 @@
-"""Claims, classes and slices from the watches: which devices a node can use, and which are taken."""
+"""The scheduler's DRA cache: ResourceClaims, DeviceClasses, ResourceSlices and allocated devices."""
 
 import asyncio
 from collections.abc import Callable, Hashable, Mapping, Sequence
@@ -20,7 +20,7 @@ from scheduler.queue import DEVICE_CLASS_CHANGED, DEVICES_CHANGED
 
 @dataclass(frozen=True)
 class Reservation:
-    """What is written before the pod is bound: the claim's devices if it has none yet, and the pod as a consumer."""
+    """A ResourceClaim update due before binding: the pod as a consumer, and the allocation if it has none yet."""
 
     claim: devices.ResourceClaim
     allocation: Obj | None = None
@@ -34,7 +34,7 @@ class Reservation:
 
 @dataclass(slots=True)
 class Searched:
-    """What nodes have for pods with equal claims, so that the next one only searches the `stale` nodes."""
+    """Cached allocator results for pods with identical ResourceClaims; only `stale` nodes are searched again."""
 
     stale: list[str]
     found: dict[str, list[list[Chosen]]] = field(default_factory=dict)
@@ -62,7 +62,7 @@ class DeviceState:
             informer.add_handler(self._offers_changed)
 
     def on_change(self, callback: Callable[[frozenset[str]], None]) -> None:
-        """`callback` gets the names of the plugins whose verdict may be another now."""
+        """Registers a callback for DRA changes. It receives the names of the plugins whose result may change."""
         self._classes.add_key_handler(lambda key: callback(DEVICE_CLASS_CHANGED))
         for informer in (self.claims, self._slices, self._rules):
             informer.add_key_handler(lambda key: callback(DEVICES_CHANGED))
@@ -99,7 +99,7 @@ class DeviceState:
 
     @property
     def resources(self) -> Mapping[str, str]:
-        """The names of classes by the extended resources that they stand for; if several do, the newest."""
+        """DeviceClass names by the extended resource they provide; the newest class wins."""
         found = {}
         by_name = sorted(self._classes.values(), key=lambda one: one.metadata.name, reverse=True)
         for one in sorted(by_name, key=lambda one: one.metadata.creationTimestamp or ""):
@@ -108,11 +108,11 @@ class DeviceState:
         return found
 
     def made_for(self, pod: str) -> devices.ResourceClaim | None:
-        """The claim for the extended resources of the pod with this uid."""
+        """Returns the extended-resource ResourceClaim of the pod with this UID, or None."""
         return next(iter(self.claims.indexed("extended", pod)), None)
 
     def pools(self, node: str) -> Sequence[Pool]:
-        """Those that may have devices for the node."""
+        """Returns the resource pools that may have devices for the node."""
         if self._current is None:
             self._current = {}
             for pool in newest(map(self._tainted, self._slices.values())):
@@ -134,13 +134,13 @@ class DeviceState:
         return structs.replace(one, spec=structs.replace(spec, devices=list(map(tainted, spec.devices))))
 
     def has_conditions(self, claim: devices.ResourceClaim) -> bool:
-        """Whether its devices must become usable before a pod is bound."""
+        """Returns whether any device of the ResourceClaim has binding conditions."""
         keys = claim.metadata.uid, *_pods_with_extended(claim)
         known = (self._pending[key].results if key in self._pending else self._held.get(key, ()) for key in keys)
         return any(one.bindingConditions for one in chain(*known))
 
     async def until_usable(self, claims: Sequence[devices.ResourceClaim], timeout: float) -> None:
-        """Raises ValueError if a device will not become usable, and after `timeout` seconds."""
+        """Waits for the devices' binding conditions. Raises ValueError on failure or after `timeout` seconds."""
 
         def usable() -> bool:
             present = (self.claims.get(claim.metadata.key) for claim in claims)
@@ -163,8 +163,9 @@ class DeviceState:
                 self._pending[_key(one)] = one
 
     async def forget(self, reservations: Sequence[Reservation], written: Sequence[int]) -> bool:
-        """Waits until the watch has passed the revisions of claims that were `written`, maybe in a gap. Returns whether
-        that frees devices.
+        """Drops assumed allocations once the informer has passed the `written` revisions, even if it skipped them.
+
+        Returns whether that frees devices.
         """
         await self.claims.wait_for(lambda: self.claims.revision >= max(written, default=0))
         own = [_key(one) for one in reservations if self._pending.get(_key(one)) is one]

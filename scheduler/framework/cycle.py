@@ -1,7 +1,7 @@
-"""Chooses a node for a pod from the present state of the cache.
+"""The scheduling cycle: selects a node for a pod from the present state of the cache.
 
-Filters run in order, each for all nodes at once. Each node that is refused has a reason; the pod's condition and
-event say how many nodes have which. Among equal nodes the choice is random, as upstream means it.
+Filters run in order, each for all nodes at once. Each node that is rejected has a reason; the pod's condition and event
+say how many nodes have which. Among equal nodes the choice is random, as upstream means it.
 """
 
 from collections import Counter, OrderedDict
@@ -20,7 +20,10 @@ from scheduler.pod_info import PodInfo
 
 @dataclass(frozen=True, slots=True)
 class SchedulingDecision:
-    """`node` is None if no node fits; then `message` is the text for the user, and `blocked_by` names the plugins."""
+    """The result of a scheduling cycle.
+
+    If no node fits, `node` is None, `message` is the text for the user, and `blocked_by` names the rejecting plugins.
+    """
 
     node: str | None
     message: str = ""
@@ -30,7 +33,10 @@ class SchedulingDecision:
 def decide(
     pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nominated: str = "", alike: "Alike | None" = None
 ) -> SchedulingDecision:
-    """`nominated`: the node with room for the pod, preferred if it fits. `alike` knows how pods before it fitted."""
+    """Filters and scores the nodes for a pod, and selects the best.
+
+    The `nominated` node is preferred if it fits. `alike` caches the results of equivalent pods.
+    """
     if alike is not None and len(table) and pod.shape is not None:
         mask, scores = alike.judged(pod.shape, pod)
         for plugin in profile.domain_filters:
@@ -42,7 +48,7 @@ def decide(
 
 
 def explained(pod: PodInfo, table: NodeTable, profile: Profile, rng: Rng, nominated: str) -> SchedulingDecision:
-    """Asks all filters about all nodes, which tells why none fits."""
+    """Schedules a pod by running every filter on all nodes, which yields the reasons if no node fits."""
     if len(table) == 0:
         return SchedulingDecision(None, "no nodes available to schedule pods", frozenset({"NodeName"}))
     mask = table.live.copy()
@@ -109,8 +115,9 @@ class _Known:
 
 
 class Alike:
-    """Remembers which nodes pass for pods of the same `shape`, as those from a template have, and how they score: so a
-    decision only judges the nodes that have changed since the last one.
+    """Caches filter and score results for pods with the same `shape`, such as replicas of one template.
+
+    A scheduling cycle then evaluates only the nodes that have changed.
     """
 
     def __init__(self, table: NodeTable, profile: Profile) -> None:
@@ -124,7 +131,7 @@ class Alike:
         self._known.clear()
 
     def judged(self, shape: bytes, pod: PodInfo) -> tuple[Mask, Scores]:
-        """By row: whether the node passes, and its score. The arrays are shared: use them at once, unchanged."""
+        """Returns the mask of feasible nodes and their scores. The arrays are shared: use them at once, unchanged."""
         table, known = self._table, self._known.get(shape)
         if known is None or known.generation != table.generation:
             known = self._known[shape] = self._judge(pod)

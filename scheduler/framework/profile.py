@@ -1,4 +1,4 @@
-"""The plugins that decide, and the weight of each score."""
+"""Scheduling profiles: the enabled filter and score plugins, and their weights."""
 
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
@@ -37,7 +37,7 @@ _OF_PODS = "NodePorts", "NodeResourcesFit", "VolumeRestrictions", "NodeVolumeLim
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """What the file of `--config` may say of a profile; by default it is upstream's."""
+    """The settings of one profile in a KubeSchedulerConfiguration. The defaults are upstream's."""
 
     #: The names of the plugins that filter, in their order; None: all.
     filters: Sequence[str] | None = None
@@ -52,9 +52,9 @@ Choices = Mapping[str, Choice]
 
 
 class Profile:
-    """All plugins in their order, with the weights of the scores.
+    """A scheduling profile: its plugins in order, with the weights of the scores.
 
-    Those that are not in `domain_filters` and `relative_scores` judge each node on its own: for pods with the same
+    Plugins not in `domain_filters` and `relative_scores` evaluate each node on its own: for pods with the same
     `PodInfo.shape` their results only change with the node and, for `NodeResourcesFit` and `BalancedAllocation`, with
     what the pods there use. `lasting_filters` and `node_filters` are the others.
     """
@@ -94,8 +94,10 @@ class Profile:
         self.lasting_filters = [one for one in self.filters if one.name not in (*_OF_DOMAINS, *_OF_PODS)]
 
     def joined(self, filter_and_score: Any, lasting: Filter) -> "Profile":
-        """With what extenders say of one pod; `lasting` is what the end of other pods cannot change."""
-        made = copy(self)
-        made.filters, made.scores = [*self.filters, filter_and_score], [*self.scores, (filter_and_score, 1.0)]
-        made.lasting_filters = [*self.lasting_filters, lasting]
-        return made
+        """Returns a copy with the extenders' results for one pod. `lasting` is the part that preemption
+        cannot change.
+        """
+        profile = copy(self)
+        profile.filters, profile.scores = [*self.filters, filter_and_score], [*self.scores, (filter_and_score, 1.0)]
+        profile.lasting_filters = [*self.lasting_filters, lasting]
+        return profile

@@ -18,7 +18,9 @@ MAX_SCORE = 100.0
 
 @dataclass(frozen=True, slots=True)
 class FilterResult:
-    """`reasons[text]` is a mask of the nodes to which it applies; a node may have several. Nodes without a reason pass.
+    """The nodes that a filter plugin rejects, by reason.
+
+    `reasons[text]` is a mask of the nodes to which it applies; a node may have several. Nodes without a reason pass.
 
     `everywhere` is a reason that concerns the pod itself (upstream: a PreFilter's refusal); then no node passes.
     """
@@ -47,7 +49,7 @@ class Score(Protocol):
     name: str
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
-        """None: all nodes are equal."""
+        """Returns a score from 0 to 100 for each node, or None if all nodes are equal."""
 
 
 def normalise(scores: Scores, feasible: Mask, reverse: bool = False) -> Scores:

@@ -37,7 +37,7 @@ MAX_SEARCHED = 8
 
 
 class Unusable(Exception):
-    """Why the pod's claims cannot be used on any node now."""
+    """The pod's ResourceClaims cannot be used on any node at present."""
 
 
 class DynamicResources:
@@ -81,15 +81,18 @@ class DynamicResources:
     def _search(
         self, pod: PodInfo, table: NodeTable, claims: Sequence[devices.ResourceClaim], resources: Sequence[str]
     ) -> FilterResult:
-        made = cache(lambda names: extended_claim(pod.pod, {one: self._state.resources[one] for one in names}))
+        claim_for = cache(lambda names: extended_claim(pod.pod, {one: self._state.resources[one] for one in names}))
 
         def extended(node: str) -> ExtendedClaim | None:
             names = tuple(one for one in resources if not table.column(table.allocatable, one).item(table.rows[node]))
-            return made(names) if names else None
+            return claim_for(names) if names else None
 
         missing = [claim for claim in claims if claim.status.allocation is None]
-        wishes = [one.status.allocation or one.spec for one in claims], {x: made((x,)).body["spec"] for x in resources}
-        shape, searched = (table, table.generation, json.encode(wishes)), self._state.searched
+        specs = (
+            [one.status.allocation or one.spec for one in claims],
+            {x: claim_for((x,)).body["spec"] for x in resources},
+        )
+        shape, searched = (table, table.generation, json.encode(specs)), self._state.searched
         known = searched.pop(shape, None) or Searched(list(table.rows))
         classes, used, tries_left = self._state.classes, self._state.used, MAX_TRIES
         left = cache(partial(free_counters, used=used))
@@ -97,30 +100,30 @@ class DynamicResources:
         for node in dict.fromkeys(known.stale):
             row = table.rows[node]
             known.found.pop(node, None)
-            sentence = ELSEWHERE if any(not _reaches(claim, table, node) for claim in claims) else ""
-            asked = [*missing, own.claim] if (own := extended(node)) else missing
-            if not sentence and asked:
+            rejection = ELSEWHERE if any(not _reaches(claim, table, node) for claim in claims) else ""
+            unallocated = [*missing, own.claim] if (own := extended(node)) else missing
+            if not rejection and unallocated:
                 there = offers(self._state.pools(node), node, table.labels_of(row))
                 for offer in there[0]:
                     known.reached.setdefault(offer.id[:2], set()).add(node)
-                search = Search(asked, *there, used, partial(_selects, classes, {}, budget), left, tries_left)
+                search = Search(unallocated, *there, used, partial(_selects, classes, {}, budget), left, tries_left)
                 try:
                     if chosen := search.run():
                         known.found[node] = chosen
                     else:
-                        sentence = INVALID if search.trouble.endswith("invalid") else TOO_FEW
+                        rejection = INVALID if search.trouble.endswith("invalid") else TOO_FEW
                 except TooManyTries:
-                    sentence = TOO_MANY
+                    rejection = TOO_MANY
                 except errors.OutOfBudget:
                     return FilterResult(everywhere="the selectors of devices cost too much")
                 except (errors.CelError, Impossible) as error:
                     # People shall see it, though other nodes may have devices.
                     return FilterResult(everywhere=str(error))
                 tries_left = max(0, min(tries_left, search.tries_left))
-            if sentence and sentence not in known.refused:
-                known.refused[sentence] = table.mask(())
+            if rejection and rejection not in known.refused:
+                known.refused[rejection] = table.mask(())
             for reason, mask in known.refused.items():
-                mask[row] = reason == sentence
+                mask[row] = reason == rejection
         if TOO_MANY not in known.refused:  # that also depends on the tries that other nodes took
             searched[shape], known.stale = known, []
         if len(searched) > MAX_SEARCHED:
@@ -129,7 +132,7 @@ class DynamicResources:
         return FilterResult({reason: mask.copy() for reason, mask in known.refused.items() if mask.any()})
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
-        """Nodes that can fulfil requests with earlier alternatives are better."""
+        """Scores nodes higher if they satisfy earlier entries of a request's firstAvailable list."""
         uid, found = self._found
         if uid != pod.uid or not any("/" in one.request for own in next(iter(found.values()), ()) for one in own):
             return None
@@ -139,7 +142,7 @@ class DynamicResources:
         return normalise(scores, feasible)
 
     def reservations(self, pod: PodInfo, node: str) -> list[Reservation]:
-        """What must be written before the pod is bound to `node`, which has just passed the filter."""
+        """Returns the ResourceClaim updates needed to bind the pod to `node`, which just passed the filter."""
         if self._found[0] != pod.uid:
             return []
         chosen = iter(self._found[1].get(node, ()))
@@ -155,14 +158,15 @@ class DynamicResources:
         return wanted
 
     def conditional(self, pod: PodInfo, new: Sequence[devices.ResourceClaim]) -> list[devices.ResourceClaim]:
-        """The pod's claims with devices that must become usable before it is bound; `new` are those that got theirs."""
+        """Returns the pod's ResourceClaims with binding conditions. `new` are the claims just allocated."""
         claims = {claim.metadata.key: claim for claim in (*self._claims(pod), *new)}
         return [claim for claim in claims.values() if self._state.has_conditions(claim)]
 
     def releasable(self, pod: PodInfo, table: NodeTable, message: str) -> devices.ResourceClaim | None:
-        """A claim whose devices keep the pod, its only user, from a node with room for it, as the `message` says.
+        """Returns a ResourceClaim to deallocate so that the pod may become schedulable, or None.
 
-        Or that for its extended resources, if the pod was not bound after all: another node may need another one.
+        That is a claim used only by this pod whose devices, according to `message`, keep it from a node that fits. Or
+        it is the extended-resource claim left by a failed binding, since another node may need a different claim.
         """
         if (old := self._state.made_for(pod.uid)) is not None or ELSEWHERE not in message:
             return old

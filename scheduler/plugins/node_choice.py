@@ -1,4 +1,4 @@
-"""NodeUnschedulable, NodeAffinity, NodePorts and NodeDeclaredFeatures: demands on a node itself."""
+"""The NodeUnschedulable, NodeAffinity, NodePorts and NodeDeclaredFeatures plugins."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -27,7 +27,7 @@ class NodeUnschedulable:
 
 
 class NamedNodes:
-    """If each term of the affinity names nodes, as for pods of DaemonSets, the others are left out first."""
+    """NodeAffinity's PreFilter: if every term names nodes, as for DaemonSet pods, it rejects all other nodes first."""
 
     name = "NodeAffinity"
 
@@ -90,7 +90,7 @@ class NodePorts:
 
 
 class NodeDeclaredFeatures:
-    """Nodes say which newer features they have (KEP-5328). Only one of them matters for where a pod can run."""
+    """Rejects nodes that do not declare a feature the pod needs (KEP-5328). Only one feature affects scheduling."""
 
     name = "NodeDeclaredFeatures"
 

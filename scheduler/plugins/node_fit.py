@@ -32,7 +32,10 @@ def _score_by_share(shape: Sequence[Obj]) -> Any:
 
 
 class NodeResourcesFit:
-    """`fits` and `score_one` say of a single node what `filter` and `score` do, for a twentieth of their time."""
+    """Filters and scores nodes by their free resources.
+
+    `fits` and `score_one` are single-node versions of `filter` and `score`, twenty times faster.
+    """
 
     name = "NodeResourcesFit"
 
@@ -56,7 +59,7 @@ class NodeResourcesFit:
         return {r: n for r, n in pod.requests.items() if r not in ignored and r[: r.find("/") + 1] not in ignored}
 
     def filter(self, pod: PodInfo, table: NodeTable, freed: Callable[[str], Ints] | None = None) -> FilterResult:
-        """`freed`: how much of a resource counts as free on each node, though it is in use."""
+        """Rejects nodes with insufficient resources. `freed` gives per-node amounts to count as free though in use."""
         result = FilterResult()
         for resource, amount in {**self._requests(pod), "pods": 1}.items():
             if amount == 0:
@@ -70,7 +73,7 @@ class NodeResourcesFit:
         return result
 
     def large_enough(self, pod: PodInfo, table: NodeTable) -> Mask:
-        """The nodes that would have room if they were empty."""
+        """Returns a mask of the nodes on which the pod would fit if they were empty."""
         mask = table.live
         for resource, amount in self._requests(pod).items():
             there = table.column(table.allocatable, resource)
@@ -89,7 +92,7 @@ class NodeResourcesFit:
         return True
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Any:
-        """The average over the resources, with the pod on the node."""
+        """Returns each node's weighted average of per-resource scores, with the pod added."""
         total = np.zeros(table.size, dtype=np.int64)
         counted = np.zeros(table.size, dtype=np.int64)
         for resource, weight in self._weights:
@@ -168,7 +171,7 @@ def _balance(shares: Sequence[float]) -> int:
     return int((1 - sqrt(sum((one - mean) ** 2 for one in shares) / len(shares))) * 100)
 
 
-#: In bytes: less than LEAST for the whole pod has no effect, and more than MOST for each container no further one.
+#: Less than the minimum for the whole pod has no effect, and more than the maximum per container adds nothing.
 LEAST, MOST = 23 << 20, 1000 << 20
 #: So many results are kept until a node has other images.
 MAX_KNOWN = 100

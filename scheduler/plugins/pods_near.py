@@ -1,4 +1,4 @@
-"""InterPodAffinity: attraction and repulsion between pods by label, within topology domains.
+"""The InterPodAffinity plugin: pod affinity and anti-affinity within topology domains.
 
 `scheduler.tallies` counts the pods on each node that match a term, and `numpy.bincount` adds them up for each domain of
 the topology key. So the cost of a term depends on the number of nodes, not of pods.
@@ -24,7 +24,7 @@ REPELLED_BY_OTHERS = "node(s) didn't satisfy existing pods anti-affinity rules"
 
 
 def term_matches(term: PodTerm, owner: PodInfo, other: PodInfo, labels_of: NamespaceLabels) -> bool:
-    """Whether `other` matches `owner`'s term."""
+    """Returns whether the pod `other` matches an affinity term of the pod `owner`."""
     namespace = other.pod.metadata.namespace
     named, selector = term.namespaces, term.namespaceSelector
     named = named or (() if selector else (owner.pod.metadata.namespace,))
@@ -33,14 +33,14 @@ def term_matches(term: PodTerm, owner: PodInfo, other: PodInfo, labels_of: Names
 
 
 def by_domain(places: Ints, counts: Ints) -> Scores:
-    """The sum of `counts` over each domain, by the numbers of `NodeTable.places`; 0 for the nodes without one."""
+    """Sums per-node `counts` by topology domain ID (`NodeTable.places`). Entry 0, for unlabelled nodes, is 0."""
     sums = np.bincount(places, weights=counts).astype(np.float64, copy=False)
     sums[0] = 0.0
     return sums
 
 
 def in_domains(places: Ints, counts: Ints) -> Scores:
-    """For each node, the sum of `counts` over its domain; 0 for nodes without one."""
+    """Returns for each node the sum of `counts` over its topology domain; 0 for unlabelled nodes."""
     return by_domain(places, counts)[places]
 
 
@@ -58,19 +58,19 @@ class InterPodAffinity:
     def filter(self, pod: PodInfo, table: NodeTable) -> FilterResult:
         result = FilterResult()
         affinity = pod.pod.spec.affinity
-        excluding = [wish for wish in self._wishes_about(pod) if wish.weight is None]
+        excluding = [existing for existing in self._wishes_about(pod) if existing.weight is None]
         if affinity is None and not excluding:
             return result
         result.add(NOT_MATCHED, table.live & self._unattracted(pod, table))
         repelling = [(REPELLED, term, self._counts([term], pod)[0]) for term in required(affinity, anti=True)]
-        repelling += [(REPELLED_BY_OTHERS, wish.term, wish.counts) for wish in excluding]
+        repelling += [(REPELLED_BY_OTHERS, existing.term, existing.counts) for existing in excluding]
         for reason, term, counts in repelling:  # a node has only the first of its reasons
             result.add(reason, result.passing(table) & (in_domains(table.places(term.topologyKey), counts) > 0))
         return result
 
     def _wishes_about(self, pod: PodInfo) -> list[PlacedTerm]:
         likely = self.cache.tallies.wishes.about(pod)
-        return [wish for wish in likely if term_matches(wish.term, wish.owner, pod, self.labels_of)]
+        return [existing for existing in likely if term_matches(existing.term, existing.owner, pod, self.labels_of)]
 
     def _unattracted(self, pod: PodInfo, table: NodeTable) -> Mask:
         terms = required(pod.pod.spec.affinity, anti=False)
@@ -88,17 +88,17 @@ class InterPodAffinity:
 
     def _counts(self, terms: Sequence[PodTerm], pod: PodInfo) -> list[Ints]:
         """By row: how many pods match all `terms` of `pod`. Upstream, too, wants one pod that matches all."""
-        one = selectors.exact_labels(terms[0].labelSelector)
+        labels = selectors.exact_labels(terms[0].labelSelector)
         key, labels_of = ("near", *map(pod.term_key, terms)), self.labels_of
-        question = Question(key, one, lambda other: all(term_matches(term, pod, other, labels_of) for term in terms))
-        return self.cache.counts(question)
+        query = Question(key, labels, lambda other: all(term_matches(term, pod, other, labels_of) for term in terms))
+        return self.cache.counts(query)
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
         weighted = [(weight, term, self._counts([term], pod)[0]) for term, weight in preferred(pod.pod.spec.affinity)]
         if weighted or not self.ignorePreferredTermsOfExistingPods:
-            for wish in self._wishes_about(pod):
-                if weight := (self.hardPodAffinityWeight if wish.weight == HARD else wish.weight):
-                    weighted.append((weight, wish.term, wish.counts))
+            for existing in self._wishes_about(pod):
+                if weight := (self.hardPodAffinityWeight if existing.weight == HARD else existing.weight):
+                    weighted.append((weight, existing.term, existing.counts))
         if not weighted:
             return None
         total = np.zeros(table.size)

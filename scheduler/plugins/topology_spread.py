@@ -81,7 +81,10 @@ class PodTopologySpread:
         return result
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
-        """Nodes without one of the labels have 0; by the system's defaults they only have no costs there."""
+        """Scores nodes by the ScheduleAnyway constraints.
+
+        A node that lacks a topology label scores 0. With the system defaults, that constraint only adds no cost.
+        """
         soft = self._constraints(pod, "ScheduleAnyway")
         if not soft:
             return None

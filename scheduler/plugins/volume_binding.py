@@ -31,7 +31,7 @@ UNBOUND = "pod has unbound immediate PersistentVolumeClaims"
 
 @dataclass(frozen=True, slots=True)
 class Supply:
-    """What a claim of `size` bytes would get, by the rows of the nodes."""
+    """The existing PV or the dynamic provisioning available on each node for an unbound PVC of `size` bytes."""
 
     claim: volumes.Claim
     size: int
@@ -54,7 +54,7 @@ class VolumeBinding:
         self._filtered: tuple[PodInfo | None, list[Supply]] = None, []
 
     def assume(self, bindings: Iterable[Binding], node: str) -> None:
-        """To be called before `bindings` are written; `forget` once their claims are bound, or if that has failed."""
+        """Reserves `bindings` in memory before they are written. Call `forget` once they are bound or have failed."""
         for one in bindings:
             if self._assumed.setdefault(one.claim.metadata.key, (one, node))[0] is one and one.volume is not None:
                 self._taken.add(one.volume.metadata.name)
@@ -66,7 +66,7 @@ class VolumeBinding:
                 self._taken.discard(one.volume.metadata.name if one.volume is not None else "")
 
     def check(self, bindings: Iterable[Binding], table: NodeTable, node: str) -> None:
-        """Raises ValueError if a claim has got a volume that the node cannot reach, by its provisioner or otherwise."""
+        """Raises ValueError if a PVC was bound to a PV whose node affinity does not match the node."""
         for one in bindings:
             claim = self._storage.claims.get(one.claim.metadata.key)
             volume = self._storage.volumes.get(claim.spec.volumeName) if claim is not None else None
@@ -81,9 +81,9 @@ class VolumeBinding:
         claims: list[volumes.Claim] = []
         for key in pod.claims:
             claim = self._storage.claims.get(key)
-            refusal = _refusal(pod, key, claim)
-            if claim is None or refusal:
-                return FilterResult(everywhere=refusal)
+            reason = _refusal(pod, key, claim)
+            if claim is None or reason:
+                return FilterResult(everywhere=reason)
             claims.append(claim)
         for claim in claims:
             storage_class = self._storage.classes.get(claim.class_name)
@@ -98,39 +98,45 @@ class VolumeBinding:
                 return FilterResult(everywhere=UNBOUND)
         supplies, served = self._supplies(pod, table), table.live
         self._filtered = pod, supplies
-        for one in supplies:
-            served = served & one.served
+        for candidates in supplies:
+            served = served & candidates.served
         result.add(NOTHING_TO_BIND, table.live & ~served)
-        for one in supplies:
-            if one.free is not None:
-                result.add(NO_ROOM, served & ~table.mask([*one.present, *one.free]))
+        for candidates in supplies:
+            if candidates.free is not None:
+                result.add(NO_ROOM, served & ~table.mask([*candidates.present, *candidates.free]))
         return result
 
     def score(self, pod: PodInfo, table: NodeTable, feasible: Mask) -> Scores | None:
-        """Nodes are better the smaller the part of the free storage is that the pod's new volumes take (KEP-4049).
+        """Scores nodes higher the smaller the share of free storage that the pod's new volumes take (KEP-4049).
 
-        Present volumes that they would get count alone, compared with the claims' sizes.
+        If existing PVs match, only their capacity counts, compared with the PVCs' requests.
         """
         supplies = self._recalled(pod, table)
-        if not any(one.present or one.free for one in supplies):
+        if not any(candidates.present or candidates.free for candidates in supplies):
             return np.zeros(table.size) if supplies else None
         scores = np.zeros(table.size)
-        for one in supplies:
-            feasible = feasible & one.served  # a profile may do without the filter
+        for candidates in supplies:
+            feasible = feasible & candidates.served  # a profile may do without the filter
         for row in map(int, np.flatnonzero(feasible)):
             used: dict[str, tuple[int, int]] = {}
-            for one in [one for one in supplies if row in one.present] or supplies:
-                asked, room = used.get(name := one.claim.class_name, (0, 0))
-                if row in one.present:
-                    used[name] = asked + one.size, room + volumes.storage(one.present[row].spec.capacity)
-                elif one.free and row in one.free:
-                    used[name] = asked + one.size, one.free[row]
-            marks = [100 - asked * 100 // room if 0 < room >= asked else 0 for asked, room in used.values()]
+            for candidates in [candidates for candidates in supplies if row in candidates.present] or supplies:
+                requested, capacity = used.get(name := candidates.claim.class_name, (0, 0))
+                if row in candidates.present:
+                    used[name] = (
+                        requested + candidates.size,
+                        capacity + volumes.storage(candidates.present[row].spec.capacity),
+                    )
+                elif candidates.free and row in candidates.free:
+                    used[name] = requested + candidates.size, candidates.free[row]
+            marks = [
+                100 - requested * 100 // capacity if 0 < capacity >= requested else 0
+                for requested, capacity in used.values()
+            ]
             scores[row] = int(sum(marks) / len(marks) + 0.5) if marks else 0
         return scores
 
     def bindings(self, pod: PodInfo, table: NodeTable, node: str) -> list[Binding]:
-        """`node` must have just passed the filter."""
+        """Returns the bindings for the pod's unbound PVCs on `node`, which must have just passed the filter."""
         supplies, row = self._recalled(pod, table), table.rows[node]
         is_served = all(one.served[row] for one in supplies)
         return [Binding(one.claim, one.present.get(row)) for one in supplies if is_served]

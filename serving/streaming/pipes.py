@@ -34,7 +34,7 @@ def reset(writer: asyncio.StreamWriter) -> None:
 
 
 async def write(writer: asyncio.StreamWriter, data: bytes) -> None:
-    """Raises ConnectionError if the other side has gone; uvloop's own error for that is a RuntimeError."""
+    """Writes and drains. Raises ConnectionError if the peer has gone, where uvloop would raise RuntimeError."""
     if writer.is_closing():
         raise ConnectionResetError("the client has gone")
     writer.write(data)
@@ -42,6 +42,8 @@ async def write(writer: asyncio.StreamWriter, data: bytes) -> None:
 
 
 class BytePipe(Protocol):
+    """A bidirectional byte stream, over a raw connection or a WebSocket."""
+
     async def receive(self) -> bytes:
         """The next bytes; empty at the end."""
 
@@ -84,7 +86,7 @@ class WebSocketPipe:
         self._bytes_since_pong = 0
 
     async def accept(self, head: bytes, subprotocols: Sequence[str]) -> bool:
-        """Answers the handshake in `head`; returns False if it was refused."""
+        """Responds to the WebSocket handshake in `head`; returns False if it was rejected."""
         # One subprotocol's name has a slash, which the standard forbids, so the library gets another name for it.
         aliases = {name: name.replace("/", "_") for name in subprotocols}
         for name, alias in aliases.items():
@@ -144,7 +146,7 @@ class WebSocketPipe:
         await self._flush()
 
     async def send_on(self, channel: int, data: bytes) -> None:
-        """Messages of the channel protocols: each begins with the channel's number."""
+        """Sends data on a numbered channel of the channel.k8s.io protocols."""
         async with self._sending:
             for piece in (data[start : start + PIECE] for start in range(0, len(data) or 1, PIECE)):
                 if self._is_text:
@@ -154,7 +156,7 @@ class WebSocketPipe:
                     await self.send(bytes([channel]) + piece)
 
     async def receive_on(self) -> tuple[int, bytes] | None:
-        """The next such message, None at the end. One that cannot be read has the channel -1."""
+        """Returns the next (channel, data), or None at the end. A malformed message has channel -1."""
         message = await self.receive()
         if not message:
             return None

@@ -105,7 +105,7 @@ class SpdyConnection:
         return events
 
     def reply(self, stream_id: int) -> None:
-        """Without headers: their number is 0."""
+        """Queues a SYN_REPLY frame without headers."""
         headers = self._deflate.compress(bytes(4)) + self._deflate.flush(zlib.Z_SYNC_FLUSH)
         self._control(SYN_REPLY, 0, struct.pack(">I", stream_id) + headers)
 

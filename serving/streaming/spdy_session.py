@@ -9,7 +9,7 @@ from serving.streaming.spdy import PROTOCOL_ERROR, SpdyConnection, SpdyError, St
 
 
 class Input:
-    """What a client has sent and nobody has read yet. Its end needs no room, so that nothing before it is lost."""
+    """A bounded buffer of unread stream input. End of file needs no room, so that nothing before it is lost."""
 
     def __init__(self) -> None:
         self._parts: asyncio.Queue[bytes] = asyncio.Queue(64)
@@ -55,7 +55,7 @@ class SpdyStream:
         return data
 
     async def write(self, data: bytes) -> None:
-        """Raises ConnectionError if the peer has gone: a command that always has more to say must end with it."""
+        """Sends data. Raises ConnectionError if the peer has gone, so that a command with endless output stops."""
         if self._finished:
             return
         self._session.connection.send(self.stream_id, data)
@@ -118,7 +118,7 @@ class SpdySession:
         self.connection.closed(stream_id)
 
     async def flush(self) -> bool:
-        """False if the peer has gone."""
+        """Sends the queued frames; returns False if the peer has gone."""
         async with self._write_lock:
             try:
                 if output := self.connection.take_output():
@@ -157,7 +157,7 @@ class SpdySession:
 
 
 def put_newest(queue: asyncio.Queue[Any], item: Any) -> None:
-    """Never waits: a full queue loses its oldest item. For sizes, and for the end mark when the peer has gone."""
+    """Enqueues without waiting, dropping the oldest item if the queue is full. For terminal sizes and end markers."""
     if queue.full():
         queue.get_nowait()
     queue.put_nowait(item)

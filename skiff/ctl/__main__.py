@@ -36,7 +36,9 @@ root = CommandGroup("skiffctl", entries=COMMANDS, help="Talk to a Kubernetes API
 
 
 def run(arguments: list[str]) -> int:
-    """The exit code: 1 for any error, as in kubectl; a command may choose another."""
+    """Runs a command line and returns the exit code: 1 for any error, as in kubectl, unless the command chooses
+    another.
+    """
     # httpx imports its command line client if that client's libraries are installed, which takes longer than httpx
     # itself.
     sys.modules.setdefault("httpx._main", None)  # type: ignore[arg-type]
@@ -79,9 +81,8 @@ def run(arguments: list[str]) -> int:
 
 
 def plugin_for(arguments: list[str]) -> list[str] | None:
-    """The plugin with the longest name of these words, and its arguments; None if there is none, or a command.
-
-    Words with a slash would lead out of $PATH.
+    """Returns the argv of the longest matching kubectl-style plugin, or None if there is none or a built-in command
+    wins. Arguments with a slash never match, since they would escape $PATH.
     """
     words = [word.replace("-", "_") for word in takewhile(re.compile(r"\w[\w.-]*$").match, arguments)]
     is_create = words[:1] == ["create"]  # the only command of ours that plugins add to

@@ -1,7 +1,7 @@
-"""What is wrong with objects, for `skiffctl why`. Pure.
+"""Diagnoses unhealthy objects for `skiffctl why`, without side effects.
 
-`causes.txt` says what the words of services mean. If a function here finds a mistake itself, it returns words that are
-in this table, too, and otherwise none.
+`causes.txt` maps component messages to explanations. A function that detects a problem itself returns a message that
+the table also covers, and otherwise nothing.
 """
 
 import difflib
@@ -48,15 +48,14 @@ Amounts = dict[tuple[str, str], Quantity]
 
 
 def rank(words: str) -> int:
-    """Which meaning fits: the first ones are the most telling."""
+    """Returns the index of the first pattern in `causes.txt` that matches a message; lower is more informative."""
     fits = (place for place, (pattern, _) in enumerate(_MEANINGS) if re.search(pattern, words, re.DOTALL))
     return next(fits, len(_MEANINGS))
 
 
 def sentence(words: str, about: Mapping[str, str]) -> str:
-    """The cause first, then, after a semicolon, the command or change that mends it.
-
-    `about` has words for it, such as `owner`: the object in which a user can change something.
+    """Explains a message: the cause, a semicolon, then the fix. `about` fills placeholders such as `owner`, the object
+    that the user can edit.
     """
     words, about = _WRITTEN.sub("", words), {"last": "".join(_WRITTEN.findall(words)), **about}
     for pattern, text in _MEANINGS:
@@ -71,14 +70,16 @@ def sentence(words: str, about: Mapping[str, str]) -> str:
 
 
 def near(word: str, known: Iterable[str]) -> str:
-    """What may have been meant by a name that nobody has, as a part of the sentence."""
+    """Returns a clause that suggests existing names for an unknown name, or ""."""
     names = sorted(set(known) - {""})
     found = difflib.get_close_matches(word, names, 1) or names[:3]
     return f", but there is {', '.join(found)}" if found else ""
 
 
 def needs(obj: Obj) -> list[tuple[str, str]]:
-    """Type and name of each object that this one cannot do without. A pod's claims are one if the scheduler says so."""
+    """Returns the resource and name of each dependency of an object. A pod's PVCs count only if the scheduler mentions
+    them.
+    """
     if obj["kind"] == "Pod" and not re.search("persistentvolume|volume node", str(obj.get("status")).lower()):
         return []
     found = [(type_, one) for kind, type_, path in _NEEDS if kind == obj["kind"] for one in find(path, obj) if one]
@@ -88,7 +89,7 @@ def needs(obj: Obj) -> list[tuple[str, str]]:
 
 
 def complaints(obj: Obj) -> list[str]:
-    """What an object says of itself."""
+    """Returns the problems evident from an object's own spec and status conditions."""
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     found = [f"spec.{field}" for field in ("suspend", "paused", "unschedulable") if spec.get(field)]
     found += ["no replicas"] if spec.get("replicas") == 0 else []
@@ -115,7 +116,7 @@ def lost_node(volume: Obj, nodes: Sequence[Obj]) -> str:
 
 
 def unserved(ingress: Obj, service: Obj) -> str:
-    """Which port an Ingress names that the Service does not have."""
+    """Returns a message if an Ingress refers to a port that the Service lacks, otherwise ""."""
     name = service["metadata"]["name"]
     known = [str(one[key]) for one in service["spec"].get("ports") or () for key in ("name", "port") if key in one]
     wanted = [str(*one["port"].values()) for one in find(".spec..service", ingress) if one["name"] == name]
@@ -123,7 +124,7 @@ def unserved(ingress: Obj, service: Obj) -> str:
 
 
 def unreached(service: Obj, pods: Sequence[Obj]) -> str:
-    """Which label or name of a port a Service wants that none of these pods has."""
+    """Returns a message if no pod has a Service's selector label or named targetPort, otherwise ""."""
     for key, value in service["spec"]["selector"].items():
         known = [(pod["metadata"].get("labels") or {}).get(key, "") for pod in pods]
         if value not in known:
@@ -137,7 +138,9 @@ def unreached(service: Obj, pods: Sequence[Obj]) -> str:
 
 
 def about(pod: Obj, container: str = "") -> dict[str, str]:
-    """Words for sentences about a pod. Its `owner` is where a user changes it, such as `deployment/web`."""
+    """Returns the placeholder values for messages about a pod. `owner` is the object to edit, such as
+    `deployment/web`.
+    """
     metadata, here = pod["metadata"], f"..[?(@.name=='{container}')]"
     kind, name = (ref["kind"].lower(), ref["name"]) if (ref := controller_of(pod)) else ("pod", metadata["name"])
     suffix = f"-{(metadata.get('labels') or {}).get('pod-template-hash')}"
@@ -154,7 +157,7 @@ def about(pod: Obj, container: str = "") -> dict[str, str]:
 
 
 def troubles(pod: Obj, warnings: Sequence[Obj], now: float) -> list[tuple[str, str]]:
-    """What is said of a pod on a node, and the container that it is about; nothing if the pod is well."""
+    """Returns (message, container) for each problem in a scheduled pod's status and events; empty if it is healthy."""
     status, found, has_run = pod.get("status") or {}, [], False
     first, sidecars = find(".spec.initContainers[*].name", pod), find(f"{_SIDECARS}.name", pod)
     for one in (*(status.get("initContainerStatuses") or ()), *(status.get("containerStatuses") or ())):
@@ -205,7 +208,9 @@ def requested(pods: Iterable[Obj]) -> Amounts:
 
 
 def unplaced(pod: Obj, words: str, nodes: Sequence[Obj], taken: Amounts) -> str:
-    """Why no node takes a pod, by what others have `requested`; the scheduler's words if this does not explain it."""
+    """Explains why a pod is unschedulable, given other pods' resource requests. Falls back to the
+    scheduler's message.
+    """
     selector = pod["spec"].get("nodeSelector") or {}
     for key, value in selector.items():
         known = [(node["metadata"].get("labels") or {}).get(key, "") for node in nodes]

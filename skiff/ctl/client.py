@@ -48,15 +48,15 @@ class Client(UserClient):
             query = urlencode(more.get("params") or {})
             click.echo(f"{method} {self.config.server}{path}{'?' * bool(query)}{query}", err=True)
         try:
-            answer = await super().request(method, path, **more)
+            response = await super().request(method, path, **more)
         except StatusError as error:
             place = re.search("/namespaces/([^/]+)/.", path)
             if place and f'"{place[1]}"' not in error.message:
                 error.add_note(f"namespace {place[1]}")
             raise
-        for warning in answer.warnings:
+        for warning in response.warnings:
             for text in _WARNING.findall(warning):
                 if text not in self._shown:
                     self._shown.add(text)
                     click.echo("Warning: " + re.sub(r"\\(.)", r"\1", text), err=True)
-        return answer
+        return response

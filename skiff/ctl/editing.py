@@ -20,7 +20,9 @@ _HEAD = "# Lines that begin with # are left out, and an empty file changes nothi
 
 
 async def edited(before: Obj, use: Callable[[Obj], Awaitable[Any]]) -> None:
-    """Gives `use` the changed object. The errors it raises are shown above the text, which is opened again."""
+    """Opens an object in $EDITOR and passes the result to `use`. If that fails, the editor reopens with the error above
+    the text.
+    """
     text, remark = to_yaml(before), ""
     while True:
         shown = _HEAD + "".join(f"# {line}\n" for line in remark.splitlines()) + text

@@ -9,11 +9,11 @@ from kubeclient.kubeconfig import KubeConfigError
 
 
 class Failure(Exception):
-    """`error: …`, an error of this program, not of the server."""
+    """A client-side error, printed as `error: …`."""
 
 
 class Said(Exception):
-    """The command has failed and printed everything already, but for its cause; `code` is the exit code."""
+    """Exits with `code` after a command has printed its errors. Only a chained cause is still printed."""
 
     def __init__(self, code: int = 1) -> None:
         super().__init__()
@@ -21,8 +21,10 @@ class Said(Exception):
 
 
 class Failures:
-    """What goes wrong for single objects: `with session.failures:` prints it, and the next object's turn comes. `end`,
-    after the command, raises Said if there was any. With `failures.at(place):` it says in which file the object is.
+    """Collects per-object errors so that a command continues with the next object.
+
+    `with session.failures:` prints and suppresses an error; `with failures.at(place):` also names the manifest. After
+    the command, `end` raises `Said` if there was any.
     """
 
     met, place = False, ""
@@ -52,7 +54,9 @@ class Failures:
 
 
 def lines(error: BaseException) -> list[str] | None:
-    """The lines for standard error, the last one with the error's notes; None if it is a bug in this program."""
+    """Formats an error for stderr, with its notes on the last line. Returns None for an unexpected error, which is a
+    bug.
+    """
     found, notes = _lines(error), getattr(error, "__notes__", ())
     return [*found, f"  in {', '.join(reversed(notes))}"] if found and notes else found
 

@@ -24,9 +24,9 @@ IDLE_SECONDS = 30.0
 
 
 async def forward_connection(session: Session, path: str, port: int, local: Connection) -> None:
-    """Returns when the connection has ended normally. `path` is the pod's `portforward` subresource.
+    """Forwards a local connection to a pod's port until it closes. `path` is the pod's `portforward` subresource.
 
-    Raises Failure, StatusError or KubeConfigError otherwise. The caller closes `local`.
+    Raises `Failure`, StatusError or KubeConfigError on an abnormal end. The caller closes `local`.
     """
     async with opened(session, f"{path}?ports={port}", Subprotocol(TUNNEL_PROTOCOL), V4) as socket:
         if socket.subprotocol == TUNNEL_PROTOCOL:

@@ -1,7 +1,7 @@
-"""Makes a Gateway and HTTPRoutes that answer as Ingresses do. Pure.
+"""Converts Ingresses to an equivalent Gateway and HTTPRoutes, without side effects.
 
-A host and path belong to the oldest Ingress that names them, and default backends serve what is left. Annotations of
-ingress-nginx count if they have an equal.
+A host and path belong to the oldest Ingress that names them; default backends serve the rest. ingress-nginx annotations
+are converted if the Gateway API has an equivalent.
 """
 
 import re
@@ -28,7 +28,9 @@ Place = tuple[str, str, str]  # host, path, and the path's type in a route
 
 
 class Source:
-    """An Ingress. `left` are its annotations without an equal, `comments` what else differs or is to do by hand."""
+    """An Ingress being converted. `left` holds annotations without an equivalent; `comments` lists other differences
+    and manual steps.
+    """
 
     def __init__(self, ingress: Obj) -> None:
         meta, self.spec, self.comments = ingress["metadata"], ingress.get("spec") or {}, list[str]()
@@ -50,7 +52,7 @@ class Source:
                 yield (rule.get("host", ""), *place), one["backend"]
 
     def rules(self, path: str, kind: str, ref: Obj, canary: "tuple[Source, Obj] | None") -> Iterator[Obj]:
-        """Those of an HTTPRoute for a path: further ones come first, for requests that a canary wants."""
+        """Yields the HTTPRoute rules for an Ingress path, canary matches first."""
         kind = "start" if self.wishes.is_expression(path) else kind
         usual, new = RouteBackend("", "usual"), RouteBackend("", "new")
         main, refs = self.wishes.rule(path, kind, usual, has_tls=False), {"usual": ref}
@@ -120,7 +122,9 @@ class Source:
 
 
 def migrate(objects: Collection[Obj], gateway: Obj, gateway_class: str) -> tuple[list[Obj], list[str]]:
-    """Documents and comments. `objects`: valid Ingresses, and Services for ports. `gateway`: its name and namespace."""
+    """Converts Ingresses and returns the Gateway API manifests and comments for the user. `objects` are valid
+    Ingresses, plus Services to resolve ports; `gateway` has the Gateway's name and namespace.
+    """
     services = [(one["metadata"], one["spec"].get("ports") or ()) for one in objects if one["kind"] == "Service"]
     ports = {(at["namespace"], at["name"], one.get("name")): one["port"] for at, every in services for one in every}
     sources = sorted((Source(one) for one in objects if one["kind"] == "Ingress"), key=lambda one: one.age)

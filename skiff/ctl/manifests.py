@@ -1,4 +1,4 @@
-"""Reads objects from files, folders, standard input, URLs and kustomize; splits lists into their items."""
+"""Reads manifests from files, directories, standard input, URLs and kustomize, and flattens lists."""
 
 import json
 import re
@@ -28,8 +28,10 @@ def load(
     failures: Failures | None = None,
     may_be_none: bool = False,
 ) -> list[tuple[str, dict[str, Any]]]:
-    """The objects with these labels, each after its file and document. Raises Failure if there is none, or something
-    that is not an object; `failures` can take this, and the others are read.
+    """Loads the manifests that match a label selector, as (source location, object) pairs.
+
+    Raises `Failure` if there are none or a document is not an object. With `failures`, bad documents are reported there
+    and the rest is read.
     """
     tolerant: Any = failures or nullcontext()
     found: list[tuple[str, dict[str, Any]]] = []
@@ -66,10 +68,10 @@ def _texts(name: str, recursive: bool) -> Iterator[tuple[str, str]]:
     if name == "-":
         yield "standard input", sys.stdin.read()
     elif name.startswith(("http://", "https://")):
-        answer = httpx.get(name, follow_redirects=True)
-        if answer.status_code != 200:
-            raise Failure(f'unable to read URL "{name}", server reported {answer.status_code}')
-        yield name, answer.text
+        response = httpx.get(name, follow_redirects=True)
+        if response.status_code != 200:
+            raise Failure(f'unable to read URL "{name}", server reported {response.status_code}')
+        yield name, response.text
     elif not (path := Path(name)).exists():
         raise Failure(f'the path "{name}" does not exist')
     elif not path.is_dir():
@@ -96,10 +98,10 @@ def documents(text: str, source: str) -> list[Any]:
         try:
             found.append(yaml_body.parse(part.encode())[0])
         except SyntaxProblem as error:
-            said = str(error)
-            if line := re.search(r"line (\d+)", said):  # of the document; people need that of the file
-                said = said.replace(line[0], "line " + str(int(line[1]) + text.count("\n", 0, start)), 1)
-            raise Failure(f"error parsing {source}: {said}") from None
+            message = str(error)
+            if line := re.search(r"line (\d+)", message):  # of the document; people need that of the file
+                message = message.replace(line[0], "line " + str(int(line[1]) + text.count("\n", 0, start)), 1)
+            raise Failure(f"error parsing {source}: {message}") from None
     return found
 
 

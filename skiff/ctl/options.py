@@ -28,12 +28,12 @@ def _format(ctx: click.Context, option: click.Parameter, value: str) -> str:
 
 
 def commas(ctx: click.Context, option: click.Parameter, words: tuple[str, ...]) -> list[str]:
-    """For options whose values may also stand in one word, as `-f a.yaml,b.yaml`."""
+    """Splits comma-separated option values, as in `-f a.yaml,b.yaml`; a click callback."""
     return [one for word in words for one in word.split(",") if one]
 
 
 def names(type_: str = "") -> Callable[[click.Context, click.Parameter, str], list[str]]:
-    """Completes words in a shell: names of this type, or of the one that was typed before them, or else types."""
+    """Returns a shell completer for object names of the given or already typed resource, or else for resource types."""
 
     def complete(ctx: click.Context, argument: click.Parameter, begun: str) -> list[str]:
         from skiff.ctl.__main__ import run

@@ -24,12 +24,12 @@ Marks = list[tuple[float, int]]
 
 async def marks(session: Session) -> Marks:
     try:
-        answer = await session.client.get("/revisions")
+        response = await session.client.get("/revisions")
     except StatusError as error:
         if error.code not in (403, 404):
             raise
         raise Failure("this server does not say which revision belongs to a time: give --at a revision") from None
-    return [(float(time), int(revision)) for time, revision in answer["marks"]]
+    return [(float(time), int(revision)) for time, revision in response["marks"]]
 
 
 async def revision_at(session: Session, text: str) -> str:
@@ -55,7 +55,7 @@ async def time_at(session: Session, revision: str) -> float:
 
 
 def time_of(text: str, now: float) -> float:
-    """Seconds since 1970. A time without a date is the last such time, in this machine's zone."""
+    """Parses an --at value into Unix time. A time without a date is its latest occurrence in the local time zone."""
     if re.fullmatch(r"\d\d:\d\d(:\d\d)?", text):
         today = datetime.fromtimestamp(now).astimezone()
         hours, minutes, *rest = map(int, text.split(":"))
@@ -71,7 +71,7 @@ def time_of(text: str, now: float) -> float:
 
 
 def exactly(revision: str) -> dict[str, str]:
-    """The query for the state of a revision."""
+    """Returns the query parameters that list at exactly this resourceVersion."""
     return {"resourceVersion": revision, "resourceVersionMatch": "Exact"} if revision else {}
 
 
@@ -82,8 +82,8 @@ async def version_at(session: Session, target: ObjectTarget, revision: str) -> O
 
 
 async def changes(session: Session, target: ObjectTarget) -> AsyncIterator[tuple[str, Obj, Obj | None]]:
-    """What was done to an object, the latest first: ADDED, MODIFIED or DELETED, and the object after and before it.
-    The last word is empty if earlier versions are not kept.
+    """Yields an object's history, newest first, as (ADDED, MODIFIED or DELETED, object after, object before). The last
+    event type is "" if earlier versions were compacted.
     """
     present = await version_at(session, target, "")
     known = await _remembered(session, target, present)

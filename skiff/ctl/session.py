@@ -25,7 +25,7 @@ _FILES = ("certificate-authority", "client-certificate", "client-key", "tokenFil
 
 @dataclass(frozen=True, slots=True)
 class Flags:
-    """What every command accepts; None if a flag was not given anywhere on the line."""
+    """The global flags of every command; None if a flag was not given."""
 
     namespace: str | None = None
     kubeconfig: str | None = None
@@ -49,7 +49,7 @@ class Flags:
 
     @classmethod
     def collect(cls, ctx: click.Context, own: dict[str, Any]) -> "Flags":
-        """Removes these flags from a command's own, and adds those given earlier for its groups."""
+        """Extracts the global flags from a command's parameters, falling back to those of its parent groups."""
         found: dict[str, Any] = {}
         for field in fields(cls):
             value, above = own.pop(field.name, None), ctx.parent
@@ -110,7 +110,7 @@ class Session:
 
     @cached_property
     def config(self) -> KubeConfig:
-        """Raises KubeConfigError if no server is configured."""
+        """The kubeconfig with flag overrides applied. Raises KubeConfigError if no server is configured."""
         flags, more = self.flags, dict[str, Any]()
         if flags.server:
             more |= {"server": flags.server.rstrip("/"), "others": None}

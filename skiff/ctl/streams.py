@@ -54,7 +54,9 @@ class StreamOptions:
 async def talk(
     session: Session, path: str, wish: StreamOptions, output: IO[bytes] | None = None, data: IO[bytes] | None = None
 ) -> tuple[int, str]:
-    """Returns the exit code and a message about it. `output` and `data` replace this process's own streams."""
+    """Runs an exec or attach session and returns the exit code and a message. `output` and `data` replace stdout and
+    stdin.
+    """
     loop = asyncio.get_running_loop()
     async with opened(session, path, V5, V4) as socket:
         with _single_keys(wish.tty and data is None):
@@ -150,7 +152,7 @@ def frame(channel: int, data: bytes) -> bytes:
 
 
 def parse(message: bytes | str) -> tuple[int, bytes]:
-    """Channel and data. Raises ValueError for a message without a channel."""
+    """Splits a WebSocket message into channel number and payload. Raises ValueError if it is empty."""
     data = message.encode() if isinstance(message, str) else message
     if not data:
         raise ValueError("the server sent a message without a channel")

@@ -26,7 +26,9 @@ _PASSING = (429, 502, 503, 504)
 
 @dataclass(frozen=True, slots=True)
 class ObjectTarget:
-    """One object, or all of a type if `name` is empty. `namespace` is empty for all of them, or if there is none."""
+    """A reference to an object, or to a whole resource if `name` is empty. `namespace` is empty for all namespaces or
+    cluster scope.
+    """
 
     type: Resource
     namespace: str
@@ -42,12 +44,14 @@ class ObjectTarget:
         return f"{self.type.prefix}/{self.name}"
 
     def below(self, subresource: str) -> "ObjectTarget":
-        """Its subresource, or itself if the word is empty."""
+        """Returns the target for a subresource, or this target if `subresource` is empty."""
         return replace(self, name=f"{self.name}/{subresource}", seen=None) if subresource else self
 
 
 def parse(words: Sequence[str], catalog: Catalog, namespace: str, default_type: str = "") -> list[ObjectTarget]:
-    """Raises Failure for arguments without meaning, UnknownResource for a type that the server lacks."""
+    """Parses `TYPE NAME…` or `TYPE/NAME…` arguments into targets. Raises `Failure` for bad syntax, `UnknownResource`
+    for an unknown type.
+    """
     if not all(words):
         raise Failure("resource name may not be empty")
     if not words:
@@ -93,7 +97,9 @@ async def listed(session: Session, target: ObjectTarget, selector: str = "", fie
 async def pages(
     session: Session, path: str, params: dict[str, str], state: dict[str, str], accept: str = "application/json"
 ) -> AsyncIterator[Obj]:
-    """The parts of a list. `state` is the query for a past one; the token of later parts takes its place."""
+    """Yields the pages of a list. `state` selects a past resourceVersion; the continue token replaces it after the
+    first page.
+    """
     while True:
         yield (page := msgspec.json.decode(await session.client.get_bytes(path, params | state, accept)))
         if not (more := (page.get("metadata") or {}).get("continue")):
@@ -113,7 +119,7 @@ async def of_type(session: Session, word: str, place: str = "", name: str = "") 
 async def known(
     session: Session, word: str, place: str = "", name: str = "", labels: str = "", fields: str = ""
 ) -> list[Obj] | None:
-    """Empty if there are no such objects; None if this user may not read them."""
+    """Lists objects. Returns an empty list if none exist, and None if the user may not read them."""
     target = await of_type(session, word, place, name)
     try:
         return await listed(session, target, labels, fields)
@@ -135,7 +141,7 @@ def query(selector: str = "", field_selector: str = "") -> dict[str, str]:
 
 
 def lasting(dry_run: str, manager: str = "", validation: str = "") -> dict[str, str]:
-    """The query parameters for a change."""
+    """Returns the dryRun, fieldManager and fieldValidation query parameters of a write."""
     params = {"dryRun": "All" if dry_run == "server" else "", "fieldManager": manager, "fieldValidation": validation}
     return {name: value for name, value in params.items() if value}
 
@@ -149,7 +155,7 @@ def deletion(given: Mapping[str, Any]) -> Obj:
 async def patched(
     session: Session, target: ObjectTarget, before: Obj, patch: Any, given: Mapping[str, Any], kind: str = MERGE
 ) -> Obj:
-    """The object after a patch; with --dry-run=client, as it would be."""
+    """Patches an object and returns the result; computed locally with --dry-run=client or --local."""
     if given["dry_run"] != "client" and not given.get("local"):
         manager = given.get("field_manager") or "-".join(click.get_current_context().command_path.split()[:2])
         params = lasting(given["dry_run"], manager, given.get("validate", ""))
@@ -162,15 +168,15 @@ async def patched(
 
 
 def for_creation(obj: Obj) -> Obj:
-    """The object without its resourceVersion, which files have that were read from a server. Servers refuse it for new
-    objects.
-    """
+    """Returns the object without the resourceVersion of an exported manifest, which servers reject on create."""
     metadata = {key: value for key, value in (obj.get("metadata") or {}).items() if key != "resourceVersion"}
     return {**obj, "metadata": metadata}
 
 
 async def at(session: Session, obj: Obj, is_new: bool = False) -> ObjectTarget:
-    """Raises Failure if the object has no name, unless `is_new`: or it would stand for all objects of its type."""
+    """Returns the target that a manifest refers to. Unless `is_new`, raises `Failure` if it has no name, which would
+    select all objects of its type.
+    """
     type_ = (await session.catalog()).of_kind(str(obj.get("apiVersion") or ""), str(obj.get("kind") or ""))
     metadata = obj.get("metadata") or {}
     own, wanted = type_.namespaced and metadata.get("namespace"), session.flags.namespace
@@ -186,13 +192,13 @@ async def at(session: Session, obj: Obj, is_new: bool = False) -> ObjectTarget:
 
 
 def manifests(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[tuple[str, Obj]]:
-    """The objects in the files that the flags name; what is wrong with single ones is told."""
+    """Loads the manifests given by -f or -k, reporting and skipping invalid documents."""
     selector = given.get("selector", "")
     return load(given["filename"], given["recursive"], given["kustomize"], selector, session.failures, may_be_none)
 
 
 async def named(session: Session, given: Mapping[str, Any], may_be_none: bool = False) -> list[ObjectTarget]:
-    """What files or words name; one without a name stands for all objects of its type."""
+    """Returns the targets named by manifests or arguments. A target without a name means all objects of its type."""
     if given.get("filename") or given.get("kustomize"):
         if given.get("words"):
             raise Failure(f"files and names do not go together: {given['words'][0]}; each file needs its own -f")
@@ -244,7 +250,9 @@ async def current(session: Session, given: Mapping[str, Any]) -> AsyncIterator[t
 async def watched(
     session: Session, path: str, params: dict[str, str], listing: Obj, accept: str = "application/json"
 ) -> AsyncIterator[tuple[str, Obj]]:
-    """Each change after a list, and its type. Raises StatusError 410 if the server lacks the history for it."""
+    """Yields (event type, object) for each change after a list. Raises StatusError 410 if the resourceVersion has
+    expired.
+    """
     version = listing["metadata"]["resourceVersion"]
     while True:
         async for event in session.client.watch(path, {**params, "resourceVersion": version}, accept):

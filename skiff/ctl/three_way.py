@@ -20,7 +20,7 @@ _ESCAPES = str.maketrans({char: f"\\u{ord(char):04x}" for char in "<>&\u2028\u20
 
 
 def remembered(obj: Obj) -> Obj:
-    """The object with the annotation that contains it, without the fields that the server sets."""
+    """Returns the object with its last-applied-configuration annotation set to its own content."""
     metadata = obj.get("metadata") or {}
     annotations = {k: v for k, v in (metadata.get("annotations") or {}).items() if k != LAST_APPLIED}
     plain = {**obj, "metadata": {**metadata, "annotations": annotations}}
@@ -35,7 +35,9 @@ def last_applied(current: Obj) -> Obj | None:
 
 
 def strategic_patch(original: Obj, modified: Obj, current: Obj, node: SchemaNode) -> Obj:
-    """Empty if nothing has to change. For a plain `Node()`, as custom types have it, a JSON merge patch (RFC 7386)."""
+    """Computes a three-way strategic merge patch, empty if nothing changes. With a bare `SchemaNode`, as for custom
+    resources, it is a JSON merge patch (RFC 7386).
+    """
     patch: Obj = {}
     for key, value in modified.items():
         field = field_of(node, key)

@@ -17,7 +17,7 @@ import click
 
 @dataclass(frozen=True, slots=True)
 class CommandEntry:
-    """The module of a command; `attribute` is its name there."""
+    """A lazily imported command: its module, its name there (`attribute`), and its help line and section."""
 
     module: str
     attribute: str
@@ -48,7 +48,9 @@ def normal(arguments: Sequence[str], options: Sequence[click.Parameter]) -> list
 
 
 def connection_options(hidden: bool) -> list[click.Option]:
-    """The options. Commands hide them in their help, since `skiffctl --help` lists them once."""
+    """Returns the global flags such as --kubeconfig and --namespace. Subcommands hide them, since `skiffctl --help`
+    lists them once.
+    """
     options = [
         click.Option(["-n", "--namespace"], help="Namespace of the objects."),
         click.Option(["--kubeconfig"], help="Path of the kubeconfig."),
@@ -117,7 +119,7 @@ def call(callback: Callable[..., Any] | None, ctx: click.Context) -> Any:
 
 
 class CommandGroup(click.Group):
-    """Imports `entries` only when they are used. With a callback the group is a command, too (`create -f`)."""
+    """A click group that imports `entries` lazily. With a callback, it is also a command itself (`create -f`)."""
 
     def __init__(
         self,

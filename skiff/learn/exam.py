@@ -1,4 +1,4 @@
-"""What an exam asks for, and what the log of its time tells afterwards. Nothing here talks to a cluster."""
+"""Selects exam tasks and builds the final report from the activity log, without contacting a cluster."""
 
 import itertools
 from collections import Counter
@@ -27,7 +27,9 @@ Step = tuple[float, str, str]
 
 
 def draw(seed: int, is_possible: Callable[[Lesson], bool]) -> dict[str, int]:
-    """Lessons and their points: spread over the topics of the curricula, and repairs where a topic has any."""
+    """Picks random lessons and their points, spread over the curriculum topics, with troubleshooting tasks where a
+    topic has any.
+    """
     chance, known = seeded(seed), course()
     lessons = {name: Lesson.read(FOLDER / name) for names in known["chapters"].values() for name in names}
     fit = {name: one for name, one in lessons.items() if name not in known["alone"] and is_possible(one)}
@@ -44,7 +46,9 @@ def draw(seed: int, is_possible: Callable[[Lesson], bool]) -> dict[str, int]:
 
 
 def steps(log: Iterable[Line], tasks: Iterable[str]) -> Iterator[Step]:
-    """Who opens a task works in its namespace. So what names no namespace of a task belongs to the task shown last."""
+    """Yields the learner's actions from the log as (time, task, description). Actions outside any task's namespace
+    count for the task opened last.
+    """
     lines = sorted(log, key=lambda line: line["at"])
     changes = [line for line in lines if "change" in line]
     shown, looked = "", dict[str, float]()
@@ -103,5 +107,5 @@ def _story(own: list[tuple[float, float, str]]) -> Iterator[str]:
 
 
 def clock(seconds: float) -> str:
-    """`1:02:03`"""
+    """Formats seconds like `1:02:03`."""
     return str(timedelta(seconds=round(seconds)))

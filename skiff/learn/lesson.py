@@ -1,4 +1,6 @@
-"""Reads a lesson: a folder with a text, a check, and if it needs one a scene. `docs/learn.md` says how to write one."""
+"""Loads a lesson: a directory with a text, a check and optional setup files. `docs/learn.md` explains how
+to write one.
+"""
 
 import re
 import runpy
@@ -16,7 +18,9 @@ FOLDER = Path(__file__).with_name("lessons")
 
 
 def course() -> Mapping[str, Any]:
-    """`chapters` have the names of the lessons, in order; `curricula` the topics of exams, and what shows them."""
+    """Loads course.yaml: `chapters` lists the lessons in order, and `curricula` maps exam topics to what
+    covers them.
+    """
     return yaml.safe_load((FOLDER / "course.yaml").read_text())
 
 
@@ -34,7 +38,7 @@ class Lesson:
 
     @classmethod
     def read(cls, folder: Path) -> "Lesson":
-        """Raises Flaw."""
+        """Loads a lesson from its directory. Raises `Flaw`."""
         if not (folder / "lesson.md").exists():
             raise Flaw(f"{folder} is no lesson: it has no lesson.md")
         head, *parts = (folder / "lesson.md").read_text().split("\n## ")
@@ -49,11 +53,11 @@ class Lesson:
         return self.folder.parent == FOLDER
 
     def commands(self, part: str) -> str:
-        """What a learner would type."""
+        """Returns the shell commands in a section's code blocks."""
         return "\n".join(re.findall(r"^```\w*\n(.*?)^```$", self.parts.get(part, ""), re.MULTILINE | re.DOTALL))
 
     def lacks(self, cluster: Cluster) -> str:
-        """What the lesson needs and this cluster or this machine has not; empty if it can begin."""
+        """Returns a prerequisite that the cluster or host is missing, or "" if the lesson can start."""
         for need in self.parts.get("Needs", "").split():
             if need != "containers" and shutil.which(need) is None:
                 return f"the program {need}"
@@ -62,7 +66,9 @@ class Lesson:
         return ""
 
     def judge(self, cluster: Cluster) -> tuple[list[str], list[str]]:
-        """The goals that are reached, and those that are not. What depends on a missing one may be in neither."""
+        """Runs the lesson's check and returns its met and unmet goals. Goals that depend on an unmet goal may be in
+        neither list.
+        """
         reached: list[str] = []
         missing: list[str] = []
 

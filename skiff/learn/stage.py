@@ -1,4 +1,4 @@
-"""Plays a lesson in a cluster: sets the scene in a namespace of its own, runs commands there, and clears up."""
+"""Runs a lesson in a cluster: sets up a dedicated namespace, runs commands in it, and cleans up."""
 
 import asyncio
 import atexit
@@ -29,11 +29,11 @@ REST_SECONDS = 5
 
 
 class LessonError(ClusterError, ValueError):
-    """The cluster's, in a sentence that skiffctl prints."""
+    """A cluster request failed during a lesson; skiffctl prints the message."""
 
 
 class Reached(Cluster):
-    """A cluster by its kubeconfig, with those calls of `skiff.testing` that every apiserver can answer."""
+    """A cluster accessed by kubeconfig, with the `skiff.testing` methods that work against any apiserver."""
 
     def __init__(self, kubeconfig: Obj, namespace: str) -> None:
         """The namespace becomes that of the kubeconfig's current context, too."""
@@ -47,13 +47,13 @@ class Reached(Cluster):
         atexit.register(self.close)
 
     def close(self) -> None:
-        """Ends the connections, and not the cluster."""
+        """Closes the connections; the cluster keeps running."""
         self._runner.run(self._client.close())
         self._runner.close()
 
     @staticmethod
     def context(kubeconfig: Obj) -> Obj:
-        """The current one."""
+        """Returns the kubeconfig's current context."""
         chosen = (one["context"] for one in kubeconfig["contexts"] if one["name"] == kubeconfig["current-context"])
         return next(chosen)
 
@@ -69,7 +69,7 @@ class Reached(Cluster):
             raise LessonError(str(error) or type(error).__name__) from None
 
     def limited(self) -> "Reached":
-        """The cluster for the ServiceAccount of strangers, during the next hour."""
+        """Returns a client with a one-hour token of the ServiceAccount for untrusted lessons."""
         path = f"/api/v1/namespaces/{self.namespace}/serviceaccounts/stranger/token"
         made = self._runner.run(self._client.create(path, {"spec": {"expirationSeconds": 3600}}))
         users = [{"name": "stranger", "user": {"token": made["status"]["token"]}}]
@@ -79,7 +79,7 @@ class Reached(Cluster):
 
 
 class Stage:
-    """A lesson in its namespace. Unless it is trusted, it has rights in this namespace only."""
+    """A lesson's namespace and credentials. An untrusted lesson has permissions only in that namespace."""
 
     def __init__(self, lesson: Lesson, kubeconfig: Obj, is_trusted: bool) -> None:
         self.lesson = lesson
@@ -90,7 +90,9 @@ class Stage:
 
     @property
     def cluster(self) -> Reached:
-        """As the lesson may use it. A stranger's token is new each time: it ends with the namespace."""
+        """The client that the lesson may use. An untrusted lesson gets a new token each time, since deleting the
+        namespace invalidates it.
+        """
         return self.own if self._is_trusted else self.own.limited()
 
     def make_namespace(self) -> None:
@@ -100,7 +102,7 @@ class Stage:
         self.own.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata})
 
     def open(self) -> None:
-        """Makes the namespace and sets the scene."""
+        """Creates the namespace and runs the lesson's setup."""
         self.make_namespace()
         if not self._is_trusted:
             self.own.apply(STRANGER)
@@ -112,19 +114,19 @@ class Stage:
     def play(self, commands: str) -> None:
         """Runs commands as somebody types them in the namespace. Without kubectl, skiffctl takes its place."""
         with tempfile.TemporaryDirectory() as name:
-            folder = Path(name)
-            (folder / "kubeconfig").write_text(json.dumps(self.cluster.document))
-            (folder / "kubectl").write_text(f'#!/bin/sh\nexec {sys.executable} -P -m skiff.ctl "$@"\n')
-            (folder / "kubectl").chmod(0o700)
+            directory = Path(name)
+            (directory / "kubeconfig").write_text(json.dumps(self.cluster.document))
+            (directory / "kubectl").write_text(f'#!/bin/sh\nexec {sys.executable} -P -m skiff.ctl "$@"\n')
+            (directory / "kubectl").chmod(0o700)
             path = pathsep.join((environ["PATH"], name, str(Path(sys.executable).parent)))  # the last one has `skiff`
-            found = {"KUBECONFIG": f"{folder}/kubeconfig", "PATH": path}
+            found = {"KUBECONFIG": f"{directory}/kubeconfig", "PATH": path}
             command = ["sh", "-ec", commands]
-            done = subprocess.run(command, cwd=folder, env={**environ, **found}, capture_output=True, text=True)
+            done = subprocess.run(command, cwd=directory, env={**environ, **found}, capture_output=True, text=True)
         if done.returncode:
             raise Flaw(f"{self.namespace}: a command has failed: {done.stderr.strip() or done.stdout.strip()}")
 
     def close(self, is_rehearsal: bool = False) -> None:
-        """Removes the namespace, and what the lesson says beyond it. Returns when they are gone."""
+        """Runs the lesson's cleanup commands, deletes its namespace, and waits until it is gone."""
         there = self.own.get(namespace := f"namespace/{self.namespace}")
         # A stranger's rights have gone with the namespace.
         if (there or self._is_trusted) and (commands := self.lesson.commands("Tidy up")):
@@ -139,9 +141,9 @@ class Stage:
             self.own.wait(namespace, "deleted", REMOVAL_SECONDS)
 
     def rehearse(self, tested: Cluster | None) -> None:
-        """Plays scene and solution. Raises Flaw if the check accepts the untouched scene or refuses the solution.
+        """Tests a lesson. Raises `Flaw` if its check passes right after setup, or fails after the solution.
 
-        `tested` is the cluster if it is one of tests, whose clock can be advanced.
+        `tested` is the test cluster, if any, whose clock can be advanced.
         """
 
         def rest(seconds: int) -> None:

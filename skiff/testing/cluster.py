@@ -28,7 +28,7 @@ LOOK_SECONDS = 0.5
 
 
 class ClusterError(Exception):
-    """The cluster has refused a request. `reason` is the API's, such as NotFound or Invalid."""
+    """The cluster rejected a request. `reason` is the API's, such as NotFound or Invalid."""
 
     def __init__(self, message: str, reason: str = "", code: int = 0) -> None:
         super().__init__(message)
@@ -37,7 +37,7 @@ class ClusterError(Exception):
 
 
 class ClientRequest(NamedTuple):
-    """What a client has asked: `resource` such as `deployments.apps` or `pods/status`, `client` is its user agent."""
+    """A recorded API request. `resource` is like `deployments.apps` or `pods/status`; `client` is the user agent."""
 
     client: str
     verb: str
@@ -65,9 +65,10 @@ class AsyncCalls:
 
 
 class Cluster:
-    """Objects are dicts. `what` is `kind/name`; kinds have the names that kubectl accepts.
+    """A test cluster with a synchronous API.
 
-    All methods raise ClusterError if the cluster refuses the request.
+    Objects are dicts, addressed as `kind/name` with any kind name that kubectl accepts. All methods raise ClusterError
+    if the cluster rejects the request.
     """
 
     def __init__(self, connection: socket.socket, folder: Path) -> None:
@@ -101,7 +102,7 @@ class Cluster:
         connection.settimeout(None)
 
     def close(self) -> None:
-        """Ends the cluster."""
+        """Shuts down the cluster."""
         self._stream.close()
         self._connection.close()
 
@@ -120,18 +121,19 @@ class Cluster:
         return self._call("create", obj=what, namespace=self.namespace)
 
     def get(self, what: str, namespace: str = "") -> Obj | None:
-        """For example `get("deployment/web")`. None if there is no such object."""
+        """Returns an object, or None if it does not exist: `get("deployment/web")`."""
         return self._call("get", what=what, namespace=namespace or self.namespace)
 
     def list(self, what: str, labels: str = "", namespace: str | None = None) -> list[Obj]:
-        """For example `list("pods", "app=web")`. `namespace=""` means all namespaces."""
+        """Lists objects by label selector: `list("pods", "app=web")`. `namespace=""` means all namespaces."""
         where = self.namespace if namespace is None else namespace
         return self._call("find_all", what=what, labels=labels, namespace=where)
 
     def read(self, what: str, subresource: str, namespace: str = "") -> str:
-        """For example `read("pod/x", "log")`, or the page of a Service: `read("service/web", "proxy/")`.
+        """Returns a subresource as text: `read("pod/x", "log")`, or `read("service/web", "proxy/")` for a Service's
+        page.
 
-        Empty if there is no such object, or if nobody answers.
+        Returns "" if the object does not exist or nothing responds.
         """
         return self._call("read", what=what, subresource=subresource, namespace=namespace or self.namespace)
 
@@ -150,7 +152,7 @@ class Cluster:
         return self._call("patch", what=what, change=change, namespace=where, subresource=subresource)
 
     def delete(self, what: str, namespace: str = "") -> None:
-        """An object with finalizers or dependents may still exist on return; `wait(what, "deleted")` waits."""
+        """Deletes an object. With finalizers or dependents it may still exist on return; use `wait` with "deleted"."""
         self._call("delete", what=what, namespace=namespace or self.namespace)
 
     # Waiting
@@ -191,7 +193,7 @@ class Cluster:
 
     @property
     def async_(self) -> AsyncCalls:
-        """For tests whose event loop has work to do meanwhile: `await cluster.async_.wait("pod/x", "Ready")`."""
+        """The cluster's methods as coroutines, for async tests: `await cluster.async_.wait("pod/x", "Ready")`."""
         return AsyncCalls(self)
 
     # Time and nodes
@@ -284,9 +286,10 @@ class Cluster:
     # What clients ask
 
     def requests(self) -> Sequence[ClientRequest]:
-        """What clients were answered since the last call of this: operators and commands, also in the test's process.
+        """Returns the API requests served since the last call, from operators and commands, also within the test's
+        process.
 
-        The cluster's own services and the calls of this object do not count.
+        Requests by the cluster's components and by this object are excluded.
         """
         return [ClientRequest(*one) for one in self._call("requests")]
 
@@ -318,7 +321,7 @@ class Cluster:
         return end
 
     def kill(self, what: str = "apiserver") -> None:
-        """All connections and watches of clients break. The apiserver answers again at once."""
+        """Simulates an apiserver restart: all client connections and watches break, and it serves again at once."""
         self._call("kill", what=what)
 
     @contextlib.contextmanager
@@ -333,7 +336,7 @@ class Cluster:
     # After a failure
 
     def report(self) -> str:
-        """The last events, and the warnings of the services."""
+        """Returns recent events and the components' warnings, to debug a failed test."""
         return self._call("report")
 
     def _call(self, method: str, /, **arguments: Any) -> Any:
@@ -367,7 +370,9 @@ def _holds(wish: str | Callable[[Obj], Any], obj: Obj | None) -> bool:
 
 
 def is_met(obj: Obj, name: str, value: str = "true") -> bool:
-    """As `kubectl wait --for=condition=NAME=VALUE` judges: a status for an older generation does not count."""
+    """Evaluates a condition like `kubectl wait --for=condition=NAME=VALUE`, ignoring a status of an older
+    generation.
+    """
     status = obj.get("status") or {}
     for one in status.get("conditions") or ():
         if str(one.get("type", "")).lower() == name.lower():

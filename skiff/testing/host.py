@@ -24,7 +24,9 @@ STOP_SECONDS = 5.0
 
 
 class Host:
-    """The constructor does not wait for the process; a connection waits until the first cluster is ready."""
+    """The background process that creates test clusters. The constructor returns at once; a connection waits until the
+    first cluster is ready.
+    """
 
     def __init__(self, run: str = "") -> None:
         """All hosts with the same `run`, which others cannot guess, share one process."""
@@ -91,5 +93,5 @@ class Host:
 
 
 def installed() -> list[str]:
-    """Where this process finds installed packages: its path, behind Python's own library."""
+    """Returns the entries of sys.path after the standard library, where installed packages are found."""
     return sys.path[sys.path.index(os.path.dirname(os.__file__)) + 1 :]

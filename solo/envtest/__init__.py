@@ -1,5 +1,5 @@
-"""The programs that Go's envtest starts: `skiff envtest` prints a folder with them.
+"""Replacements for the binaries that Go's envtest starts; `skiff envtest` prints their directory.
 
-`etcd` and `kube-apiserver` (`program.py`) only wait for another process, which is a control plane (`process.py`) and
-ends with them. It is forked from one that has imported everything (`origin.py`), so that clusters start quickly.
+`etcd` and `kube-apiserver` (`program.py`) are stubs that wait for a control-plane process (`process.py`), which exits
+with them. For a fast start, a fork server with all modules imported (`origin.py`) creates that process.
 """

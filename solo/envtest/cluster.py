@@ -1,4 +1,4 @@
-"""Serves the API for the program `kube-apiserver`, and runs the chosen controllers."""
+"""Serves the API for envtest's `kube-apiserver` stub, and runs the selected controllers."""
 
 import os
 from dataclasses import replace
@@ -34,7 +34,7 @@ _OF_FLAGS = tuple(
 
 
 def _options(plane: ControlPlane, flags: list[str]) -> options.Options:
-    """Those of `kube-apiserver`, but with the store and the users of this process."""
+    """Returns the apiserver's options, with this process's datastore and users substituted."""
     given = options.parse(flags)
     file = given.values["token-auth-file"]
     tokens = plane.write_tokens(Path(file).read_text() if file else "")
@@ -43,7 +43,10 @@ def _options(plane: ControlPlane, flags: list[str]) -> options.Options:
 
 
 async def serve(folder: Path, clock: ClusterClock, machine: StoreMachine, flags: list[str], kept: Kept | None) -> None:
-    """Returns when clients are served. `folder` is private. Raises SystemExit if a flag is wrong."""
+    """Starts the apiserver and the selected components, and returns once clients are served.
+
+    `folder` must be a private directory. Raises SystemExit for an invalid flag.
+    """
     controllers, nodes = chosen(os.environ.get(CHOICE, ""))
     plane = ControlPlane(folder, clock)
     objects = [item for item in keeping.used(kept) if not item[0].startswith(_OF_FLAGS)]
@@ -89,7 +92,7 @@ async def _play(plane: ControlPlane, nodes: int, pair: tuple[Path, Path]) -> Non
 
 
 def chosen(text: str) -> tuple[str, int]:
-    """The value for the flag --controllers, and the number of nodes."""
+    """Parses SKIFF_ENVTEST into the value for --controllers and the number of simulated nodes."""
     controllers, nodes, at = list(CONTROLLERS), 0, ""
     for part in filter(None, text.split(",")):
         key, equals, value = part.rpartition("=")

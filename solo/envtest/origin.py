@@ -1,6 +1,6 @@
-"""The process that forks each cluster, so that all but the first find everything imported.
+"""The fork server for envtest clusters: every cluster after the first starts with all modules imported.
 
-It has no port, files or output of the tests, and ends some seconds after the last start.
+It holds no ports, files or output streams of the tests, and exits some seconds after the last fork.
 """
 
 import importlib
@@ -28,7 +28,7 @@ def serve(number: int) -> NoReturn:
     os.closerange(3, number)
     os.closerange(number + 1, 1 << 20)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the kernel removes clusters that have ended
-    keeper = hurry()
+    import_cache = hurry()
     from solo.envtest import process
 
     listener = socket.socket(fileno=number)
@@ -50,5 +50,5 @@ def serve(number: int) -> NoReturn:
             variables = Path(f"/proc/{pid}/environ").read_bytes().split(b"\0")
             os.environb.clear()
             os.environb.update(dict(item.split(b"=", 1) for item in variables if b"=" in item))
-            process.run(program, keeper)
+            process.run(program, import_cache)
         program.close()

@@ -1,7 +1,7 @@
-"""`etcd`: a control plane in one process, which serves the API while the program `kube-apiserver` runs.
+"""The control-plane process behind envtest's `etcd` stub. It serves the API while the `kube-apiserver` stub runs.
 
-The process ends with the program `etcd`. When `kube-apiserver` ends, the process saves its store in --data-dir and
-another one continues, so that nothing of the old apiserver is left.
+It exits with `etcd`. When `kube-apiserver` exits, it saves the datastore in --data-dir and a new process takes over, so
+that nothing of the old apiserver is left.
 """
 
 import asyncio
@@ -22,7 +22,7 @@ from solo.wires import ClusterLoop
 
 
 def run(program: socket.socket, keeper: Keeper) -> None:
-    """Never returns. `program` is the connection from `etcd`."""
+    """Runs the control plane and never returns. `program` is the connection from the `etcd` stub."""
     loop = ClusterLoop()
     asyncio.set_event_loop(loop)
     loop.run_until_complete(_run(loop, program, keeper))
@@ -72,7 +72,7 @@ async def _run(loop: ClusterLoop, program: socket.socket, keeper: Keeper) -> Non
 
 
 def taken(program: socket.socket) -> tuple[list[str], list[int]]:
-    """Flags and further descriptors from `program.hand_over`. This process then writes to that program's output."""
+    """Returns the flags and extra file descriptors that a stub sends, and adopts the stub's stdout and stderr."""
     program.setblocking(True)  # it sends them at once
     message, descriptors, _, _ = socket.recv_fds(program, 1 << 17, 3)
     for own in (1, 2):

@@ -1,7 +1,7 @@
-"""`etcd` and `kube-apiserver`: another process serves with this one's flags and output; this one waits for its end.
+"""The `etcd` and `kube-apiserver` stubs: they pass flags and output streams to another process and wait for it.
 
-`python -I -S program.py PACKAGES PROGRAM FLAGS…`: PACKAGES are folders with installed packages, with a colon between
-them, see `solo/__main__.py`. PROGRAM is the file that envtest has started. Imports little, so that it starts at once.
+Usage: `python -I -S program.py PACKAGES PROGRAM FLAGS…`. PACKAGES is a colon-separated list of package directories, see
+`solo/__main__.py`. PROGRAM is the executable that envtest started. Few imports keep the start fast.
 """
 
 import os
@@ -65,7 +65,10 @@ def listen(name: str) -> socket:
 
 
 def hand_over(name: str, flags: tuple[str, ...], tests: int, *more: int) -> int:
-    """Returns when the process that listens at `name`, or that of the tests, has ended."""
+    """Sends flags and file descriptors to the process that listens on the socket `name`.
+
+    Returns an exit status once that process or the test process has exited.
+    """
     connection = socket(AF_UNIX, SOCK_SEQPACKET)
     descriptors = b"".join(number.to_bytes(4, sys.byteorder) for number in (1, 2, *more))
     try:
@@ -88,7 +91,7 @@ def hand_over(name: str, flags: tuple[str, ...], tests: int, *more: int) -> int:
 
 
 def peer(connection: socket) -> tuple[int, int]:
-    """Process and user at the other end."""
+    """Returns the PID and UID of a Unix socket's peer (SO_PEERCRED)."""
     found = connection.getsockopt(SOL_SOCKET, SO_PEERCRED, 12)
     return int.from_bytes(found[:4], sys.byteorder), int.from_bytes(found[4:8], sys.byteorder)
 

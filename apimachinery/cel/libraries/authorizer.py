@@ -1,8 +1,8 @@
-"""`authorizer`: lets expressions check a user's rights.
+"""The CEL `authorizer` library, with which expressions check a user's permissions.
 
-Evaluation is synchronous, but authorizers may have to ask other servers. If an answer is not known yet, evaluation
-stops with `Undecided`; the caller gets the answer, adds it to the known ones and evaluates again. An authorisation
-check costs a third of an evaluation's limit, so this happens at most twice.
+Evaluation is synchronous, but authorizers may have to call other servers. If a decision is not known yet, evaluation
+stops with `Undecided`; the caller fetches the decision, caches it and evaluates again. An authorization check costs a
+third of an evaluation's limit, so this happens at most twice.
 """
 
 from collections.abc import Callable
@@ -27,7 +27,10 @@ CHECK_COST = 350_000
 
 @dataclass(frozen=True)
 class Question:
-    """A question to the authorizer. The caller defines the type of `user`; `path` is set only for plain paths."""
+    """The attributes of an authorization check.
+
+    The caller defines the type of `user`. `path` is set only for non-resource URLs.
+    """
 
     user: Any
     verb: str = ""
@@ -43,7 +46,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class AuthorizerDecision(Opaque):
-    """The answer; `error` is set if the authorizer failed."""
+    """The result of an authorization check; `error` is set if the authorizer failed."""
 
     cel_type: ClassVar[Type] = DECISION_TYPE
     allowed: bool
@@ -52,7 +55,7 @@ class AuthorizerDecision(Opaque):
 
 
 class Undecided(BaseException):
-    """Evaluation needs the answer to `question`. No expression can catch this."""
+    """Aborts evaluation because an authorization decision is not cached yet. No expression can catch it."""
 
     def __init__(self, question: Question) -> None:
         super().__init__(question)
@@ -73,7 +76,7 @@ class Authorizer(Opaque):
     account: Callable[[str, str], Any]
 
     def resource(self, group: str, resource: str, subresource: str, namespace: str, name: str) -> "ResourceCheck":
-        """`authorizer.requestResource`."""
+        """Returns the value of `authorizer.requestResource` for a request."""
         question = Question(
             self.user, group=group, resource=resource, subresource=subresource, namespace=namespace, name=name
         )
@@ -82,28 +85,28 @@ class Authorizer(Opaque):
 
 @dataclass(frozen=True, slots=True)
 class _Check(Opaque):
-    """A question that lacks its verb."""
+    """An authorization check that still lacks its verb."""
 
     ask: Ask
     question: Question
 
 
 class PathCheck(_Check):
-    """`authorizer.path('/healthz')`."""
+    """A check of a non-resource URL: `authorizer.path('/healthz')`."""
 
     __slots__ = ()
     cel_type = PATH_TYPE
 
 
 class GroupCheck(_Check):
-    """`authorizer.group('apps')`."""
+    """A check scoped to an API group: `authorizer.group('apps')`."""
 
     __slots__ = ()
     cel_type = GROUP_TYPE
 
 
 class ResourceCheck(_Check):
-    """`authorizer.group('apps').resource('deployments')`."""
+    """A check scoped to a resource: `authorizer.group('apps').resource('deployments')`."""
 
     __slots__ = ()
     cel_type = RESOURCE_TYPE

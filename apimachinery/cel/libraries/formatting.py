@@ -1,4 +1,4 @@
-"""`string.format(list)`."""
+"""CEL's printf-style `string.format(list)`."""
 
 import math
 import re
@@ -18,7 +18,7 @@ _WRONG = "error during formatting: "
 
 
 def formatted(text: str, args: list[Any]) -> str:
-    """Raises CelError for an invalid clause or one that does not fit its argument."""
+    """Substitutes `args` into a format string. Raises CelError for an invalid clause or a mismatched argument."""
     indexes = count()
 
     def fill(clause: re.Match[str]) -> str:

@@ -1,4 +1,4 @@
-"""Lists: order, sums, search, slices; and lists as sets."""
+"""The CEL list and set libraries: sorting, sums, search, slices and set comparisons."""
 
 import functools
 import operator

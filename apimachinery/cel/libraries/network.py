@@ -1,4 +1,4 @@
-"""Addresses, networks and URLs."""
+"""The CEL libraries for IP addresses, CIDRs and URLs."""
 
 import ipaddress
 from dataclasses import dataclass
@@ -78,7 +78,7 @@ def parse_cidr(text: str) -> CIDR:
 
 
 def parse_url(text: str) -> URL:
-    """Raises ValueError."""
+    """Parses an absolute URL or absolute path. Raises ValueError."""
     found = urls.parts(text)
     return URL(found.scheme, unquote(found.netloc.rpartition("@")[2]), found.path, found.query)
 

@@ -1,4 +1,4 @@
-"""Optional values."""
+"""The CEL library for optional values: `optional.of`, `orValue` and related functions."""
 
 from typing import Any
 

@@ -25,11 +25,11 @@ QUANTITIES = Library({"Quantity": QUANTITY_TYPE, "Semver": SEMVER_TYPE})
 
 @dataclass(frozen=True, slots=True)
 class Quantity(Opaque):
-    """An amount; equality compares amounts, not notations."""
+    """A resource quantity as a CEL value; equality compares values, not notations."""
 
     cel_type: ClassVar[Type] = QUANTITY_TYPE
     amount: Amount
-    #: See `scale_of`. Upstream takes nothing for an integer that it counts in fractions, not even `1000m`.
+    #: See `scale_of`. Upstream never treats a quantity with a fractional scale as an integer, not even `1000m`.
     scale: float = field(default=0, compare=False)
 
     def is_integer(self) -> bool:
@@ -107,7 +107,7 @@ _VERSION = re.compile(
 
 
 def parse_semver(text: str) -> Semver:
-    """Raises CelError."""
+    """Parses a semantic version (semver.org). Raises CelError."""
     found = _VERSION.fullmatch(text)
     if found is None or max(map(len, found.groups()[:3])) > _MOST_DIGITS:
         raise CelError(f"{quote(text)} is not a semantic version such as 1.2.3-alpha.1+build")
@@ -115,7 +115,7 @@ def parse_semver(text: str) -> Semver:
 
 
 def normalized(text: str) -> str:
-    """Without a leading v and unnecessary zeros, and with missing numbers added."""
+    """Normalizes a version: strips a leading v and leading zeros, and adds missing minor and patch numbers."""
     parts = text.removeprefix("v").split(".", 2)
     for index, part in enumerate(parts):
         if len(part) > 1:

@@ -127,7 +127,7 @@ def _sums() -> None:
 
 
 def compare(one: Any, other: Any) -> int:
-    """-1, 0 or 1; also compares numbers of different types."""
+    """Returns -1, 0 or 1 as the first value is less, equal or greater; numbers may differ in type."""
     if one != one or other != other:
         raise CelError("NaN values cannot be ordered")
     return int(one > other) - int(one < other)

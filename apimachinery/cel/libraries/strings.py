@@ -1,4 +1,4 @@
-"""Text: search, cut, replace, join, and patterns."""
+"""The CEL string and regex libraries: search, substring, replace, split, join and find."""
 
 from itertools import groupby, islice
 from typing import Any

@@ -1,6 +1,4 @@
-"""The baseline standard: refuses the known ways out of a container. Checks run in the order in which violations are
-reported.
-"""
+"""The checks of the baseline Pod Security Standard, which prevents known container escapes, in reporting order."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -78,7 +76,7 @@ def host_ports(pod: Subject) -> Violation | None:
 
 
 def host_probes(pod: Subject) -> Violation | None:
-    """Refuses probes of other hosts: the kubelet sends them from the node's own network."""
+    """Forbids `host` in probes and lifecycle hooks, because the kubelet sends them from the node's network."""
     names, hosts = pod.using(lambda one: list(_hosts(one)))
     if pod.minor < 34 or not names:
         return None

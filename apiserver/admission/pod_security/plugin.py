@@ -1,5 +1,7 @@
-"""The plugin: refuses pods or warns about them, only warns about templates, and checks the labels of namespaces, which
-say which standard, in which version, to enforce and to warn about.
+"""The PodSecurity admission plugin.
+
+Denies or warns about pods, only warns about pod templates, and validates the namespace labels that select the level and
+version of each mode.
 """
 
 from __future__ import annotations
@@ -80,23 +82,23 @@ class PodSecurity(Plugin):
         namespace = await self._objects.find(require("v1", "namespaces"), "", request.namespace)
         if namespace is None:
             raise errors.internal(f"failed to lookup namespace {quote(request.namespace)}")
-        policy, refusal = policy_of(namespace["metadata"].get("labels") or {}, self._defaults)[0], ""
+        policy, denial = policy_of(namespace["metadata"].get("labels") or {}, self._defaults)[0], ""
         if kind == (CORE, "pods"):
             request.annotations[ENFORCED] = str(policy.enforce)
             if not policy.is_void and request.old is not None and not _differs(pod, request.old):
                 return
-            refusal = violated(pod, policy.enforce)
-            _count(request, "deny" if refusal else "allow", "enforce", policy.enforce)
+            denial = violated(pod, policy.enforce)
+            _count(request, "deny" if denial else "allow", "enforce", policy.enforce)
             if policy.is_void:
                 return
-        if complaint := violated(pod, policy.audit):
+        if violation := violated(pod, policy.audit):
             _count(request, "deny", "audit", policy.audit)
-            request.annotations[VIOLATIONS] = f"would violate {complaint}"
-        if refusal:
-            raise refuse(request, f"violates {refusal}")
-        if complaint := violated(pod, policy.warn):
+            request.annotations[VIOLATIONS] = f"would violate {violation}"
+        if denial:
+            raise refuse(request, f"violates {denial}")
+        if violation := violated(pod, policy.warn):
             _count(request, "deny", "warn", policy.warn)
-            request.warnings.append(f"would violate {complaint}")
+            request.warnings.append(f"would violate {violation}")
 
     def _exempts(self, request: AdmissionRequest, pod: Obj) -> bool:
         free, runtime = self._exempt, (pod.get("spec") or {}).get("runtimeClassName")
@@ -150,7 +152,7 @@ class PodSecurity(Plugin):
 
 
 def violations(pod: Obj, standard: Standard) -> list[Violation]:
-    """`pod` may be a template."""
+    """Returns the violations of a Pod Security Standard by a pod or pod template."""
     if standard.level == "privileged":
         return []
     subject = Subject(pod, standard.minor)
@@ -159,10 +161,10 @@ def violations(pod: Obj, standard: Standard) -> list[Violation]:
 
 
 def violated(pod: Obj, standard: Standard) -> str:
-    """The standard, and what in the pod is against it; empty if nothing is."""
+    """Returns a message naming the Pod Security level and the pod's violations, or "" if the pod complies."""
     found = violations(pod, standard)
-    told = ", ".join(f"{one.reason} ({one.detail})" if one.detail else one.reason for one in found)
-    return told and f"PodSecurity {quote(str(standard))}: {told}"
+    summary = ", ".join(f"{one.reason} ({one.detail})" if one.detail else one.reason for one in found)
+    return summary and f"PodSecurity {quote(str(standard))}: {summary}"
 
 
 def _count(request: AdmissionRequest, decision: str, mode: str, standard: Standard) -> None:
@@ -209,7 +211,7 @@ _VERSION = re.compile(r"v1\.(0|[1-9][0-9]*)")
 
 @dataclass(frozen=True, slots=True)
 class Standard:
-    """`minor`: the standard as it was in Kubernetes 1.`minor`."""
+    """A Pod Security level as it was defined in Kubernetes 1.`minor`."""
 
     level: str = "privileged"
     minor: int = LATEST
@@ -223,6 +225,8 @@ class Standard:
 
 
 class PodSecurityLevels(NamedTuple):
+    """The level and version of each Pod Security mode: enforce, audit and warn."""
+
     enforce: Standard = Standard()
     audit: Standard = Standard()
     warn: Standard = Standard()
@@ -252,13 +256,16 @@ class PodSecurityConfiguration(Strict, frozen=True):
 
 
 def policy_of(labels: Mapping[str, str], defaults: PodSecurityLevels) -> tuple[PodSecurityLevels, list[FieldError]]:
-    """With wrong labels, which are reported, enforcing uses the strictest standard, warning and auditing none."""
+    """Parses a namespace's Pod Security labels, and returns the levels and any label errors.
+
+    An invalid level means restricted for enforce, and privileged for warn and audit.
+    """
     if not any(key.startswith(PREFIX) for key in labels):
         return defaults, []
     found: list[FieldError] = []
     enforce, audit, warn = (_standard(labels, mode, found, given) for mode, given in zip(MODES, defaults, strict=True))
-    asked = labels.get(f"{PREFIX}enforce")
-    if f"{PREFIX}warn" not in labels and asked in LEVELS and enforce.strictness > warn.strictness:
+    enforce_level = labels.get(f"{PREFIX}enforce")
+    if f"{PREFIX}warn" not in labels and enforce_level in LEVELS and enforce.strictness > warn.strictness:
         warn = replace(warn, level=enforce.level)
         if f"{PREFIX}warn-version" not in labels:
             warn = replace(warn, minor=enforce.minor)

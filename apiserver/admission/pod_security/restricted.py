@@ -1,4 +1,4 @@
-"""The restricted standard: what hardened pods look like. It replaces some checks of the baseline."""
+"""The checks of the restricted Pod Security Standard, for hardened pods. Some replace baseline checks."""
 
 from apiserver.admission.pod_security import baseline
 from apiserver.admission.pod_security.subject import Check, Subject, Violation, containers, context, listed, plural

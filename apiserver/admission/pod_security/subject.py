@@ -1,4 +1,4 @@
-"""A pod as the checks see it, and wording that several checks share."""
+"""The view of a pod that Pod Security checks work on, and their shared message formatting."""
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
@@ -7,7 +7,7 @@ from apimachinery.fields import quote
 
 
 class Violation(NamedTuple):
-    """`detail` names the containers or fields that violate the standard."""
+    """A failed Pod Security check. `detail` names the offending containers or fields."""
 
     reason: str
     detail: str
@@ -27,7 +27,7 @@ class Subject:
         self.security = context(self.spec)
         fields = ("initContainers", "containers", "ephemeralContainers")
         self.containers: list[Mapping[str, Any]] = [one for key in fields for one in self.spec.get(key) or ()]
-        #: Since 1.35 the standard allows root inside a user namespace, which has no rights outside of it.
+        #: Since 1.35 the standard allows root inside a user namespace, which has no permissions outside of it.
         self.in_user_namespace = minor >= 35 and self.spec.get("hostUsers") is False
         self.on_windows = minor >= 25 and (self.spec.get("os") or {}).get("name") == "windows"
 
@@ -36,11 +36,11 @@ class Subject:
         return [one["name"] for one in self.containers if fault(one)]
 
     def using(self, faults: Faults) -> tuple[list[str], list[str]]:
-        """The names of the containers with `faults`, and all of these."""
+        """Returns the names of the containers for which `faults` finds forbidden values, and those values, sorted."""
         return self.names(faults), sorted({fault for one in self.containers for fault in faults(one)})
 
     def setters(self, faults: Faults) -> tuple[str, list[str]]:
-        """What has `faults` in its security context (the pod itself, containers, or both), and all of these."""
+        """Returns where `faults` finds forbidden securityContext values (pod, containers or both), and those values."""
         own, (names, others) = faults(self.security), self.using(lambda one: faults(context(one)))
         who = [*(["pod"] if own else []), *([containers(names)] if names else [])]
         return " and ".join(who), sorted({*own, *others})

@@ -1,4 +1,4 @@
-"""Admission by expressions that are stored in the cluster: validating and mutating policies, match conditions.
+"""CEL-based admission: ValidatingAdmissionPolicy, MutatingAdmissionPolicy and match conditions.
 
-Expressions themselves are `apimachinery.cel`; this folder gives them their variables and acts on their results.
+`apimachinery.cel` implements the language; this package supplies the variables and acts on the results.
 """

@@ -1,8 +1,7 @@
-"""The apiserver reads a policy's parameters with its own rights, so the policy's author must hold the right to read
-them.
+"""Checks that the author of an admission policy or binding may read its parameter objects.
 
-Upstream checks this with the fields of policies and their bindings; here it is a validating admission plugin with the
-same answers.
+The apiserver reads them with its own permissions. Upstream checks this during field validation; here it is a validating
+admission plugin with the same responses.
 """
 
 from apimachinery import Obj, errors
@@ -25,12 +24,12 @@ _UNKNOWN = (ALL, ALL, ALL)
 
 
 class AuthorRights(Plugin):
-    """No flag turns it off."""
+    """Requires read permission on a policy's paramKind or a binding's paramRef. Always enabled."""
 
     handles = frozenset((GROUP, plural) for plural in (*_POLICIES, *_POLICIES.values()))
 
     async def validate(self, request: AdmissionRequest) -> None:
-        """Raises StatusError 422 that names the field, as upstream does."""
+        """Checks the author's read permission. Raises StatusError 422 naming the field, as upstream does."""
         if MASTERS in request.user.groups:
             return
         spec, before = request.new["spec"], (request.old or {}).get("spec") or {}
@@ -48,8 +47,8 @@ class AuthorRights(Plugin):
         if not kind or same(kind, before.get("paramKind")):
             return ""
         (group, version, plural), _ = self._resource(kind)
-        question = Attributes(user, "get", "", group, version, plural, namespace=ALL, name=ALL)
-        if await self._allowed(question):
+        attributes = Attributes(user, "get", "", group, version, plural, namespace=ALL, name=ALL)
+        if await self._allowed(attributes):
             return ""
         named = f"kind={kind.get('kind') or ''}, apiVersion={kind.get('apiVersion') or ''}"
         return f'user {shown(user)} must have "get" permission on all objects of the referenced paramKind ({named})'
@@ -69,8 +68,8 @@ class AuthorRights(Plugin):
             problem = f"get policy {spec['policyName']}"
         name, namespace = reference.get("name") or "", reference.get("namespace") or ""
         verb = "get" if name else "list"
-        question = Attributes(request.user, verb, "", group, version, plural, namespace=namespace, name=name)
-        if await self._allowed(question):
+        attributes = Attributes(request.user, verb, "", group, version, plural, namespace=namespace, name=name)
+        if await self._allowed(attributes):
             return ""
         who = shown(request.user)
         if problem:

@@ -1,7 +1,7 @@
-"""The variables of admission expressions, and how expressions ask the authorizer.
+"""The variables of CEL admission expressions, including `authorizer`.
 
-Evaluation is synchronous. When an expression needs an answer from the authorizer, evaluation stops, `settled` fetches
-the answer, and evaluation starts again.
+Evaluation is synchronous. When an expression needs an authorization decision, evaluation aborts, `settled` fetches the
+decision, and evaluation restarts.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class Answers:
-    """The authorizer's answers during one request."""
+    """Caches authorization decisions for the duration of one request."""
 
     def __init__(self, authorizer: Authorizer) -> None:
         self._authorizer = authorizer
@@ -31,7 +31,7 @@ class Answers:
         self._known: list[tuple[Question, AuthorizerDecision]] = []
 
     def ask(self, question: Question) -> AuthorizerDecision:
-        """The known answer. Raises Undecided if the authorizer has not been asked yet."""
+        """Returns a cached decision. Raises Undecided on a cache miss."""
         for known, decision in self._known:
             if known == question:
                 return decision
@@ -48,7 +48,7 @@ class Answers:
 
 
 async def settled(evaluate: Callable[[], T], answers: Answers) -> T:
-    """Evaluates, asks the authorizer whatever is still unknown, and evaluates again until there is a result."""
+    """Calls `evaluate` until it returns a result, fetching each authorization decision that it is missing."""
     while True:
         try:
             return evaluate()
@@ -57,7 +57,7 @@ async def settled(evaluate: Callable[[], T], answers: Answers) -> T:
 
 
 class Bindings(dict[str, Any]):
-    """The variables by name. Costly ones are computed when an expression first uses them."""
+    """CEL variables by name. Expensive values are computed on first use."""
 
     def __init__(self, known: Mapping[str, Any], makers: Mapping[str, Callable[[], Any]]) -> None:
         super().__init__(known)
@@ -80,7 +80,9 @@ def bindings(
     answers: Answers,
     namespace: Obj | None = None,
 ) -> Bindings:
-    """`seen` is the version of the resource that `obj` and `old` are shown in."""
+    """Builds the CEL variables for a request. `seen` is the resource version to which `obj` and `old`
+    were converted.
+    """
 
     def account_user(namespace: str, name: str) -> User:
         return User(username(namespace, name), (*group_names(namespace), AUTHENTICATED))

@@ -43,14 +43,14 @@ class MutatingPolicy(CompiledPolicy):
         return expressions, mutations
 
     def matches(self, known: Bindings) -> bool:
-        """Whether the match conditions hold. Raises Failed; may raise `Undecided`, as `made` may."""
+        """Evaluates the match conditions. Raises `Failed`, or `Undecided` if an authorization decision is missing."""
         match = self.conditions.evaluate(known, fail=self.fails)
         if match.error:
             raise Failed(match.error)
         return match.matches
 
     def made(self, index: int, known: Bindings) -> Any:
-        """The result of a mutation's expression. Raises Failed."""
+        """Evaluates the mutation at `index` to a JSON patch or apply configuration. Raises `Failed` or `Undecided`."""
         expressions, mutations = self._programs
         expression, budget = mutations[index], Budget()
         try:
@@ -60,7 +60,7 @@ class MutatingPolicy(CompiledPolicy):
 
 
 def patched(obj: Obj, operations: list[Any]) -> Obj:
-    """The object after a JSON patch. If a `test` operation fails, the object stays as it is. Raises Failed."""
+    """Applies a JSON patch. Returns the object unchanged if a `test` operation fails. Raises `Failed`."""
     listed = []
     try:
         for operation in operations:
@@ -78,7 +78,7 @@ def patched(obj: Obj, operations: list[Any]) -> Obj:
 
 
 def applied(obj: Obj, configuration: Any, info: ResourceInfo) -> Obj:
-    """The object with the configuration merged into it, as server-side apply would. Raises Failed."""
+    """Returns the object with an apply configuration merged in, as by server-side apply. Raises `Failed`."""
     try:
         check_names(configuration, OBJECT.name)
         wanted = {**to_json(configuration), "apiVersion": info.api_version, "kind": info.kind}
@@ -116,7 +116,7 @@ def _atomic(value: Any, field: Field, path: str) -> Iterator[str]:
 
 
 async def mutate(store: Store[MutatingPolicy], authorizer: Authorizer, request: AdmissionRequest, turn: Turn) -> None:
-    """What the plugin does for requests that a policy may concern."""
+    """Applies all matching MutatingAdmissionPolicies to the request's object. Raises StatusError to deny it."""
     answers, failures, before = Answers(authorizer), [], encoded(request.obj)
     async for invocation in store.invocations(request):
         if invocation.problem:
@@ -129,11 +129,11 @@ async def mutate(store: Store[MutatingPolicy], authorizer: Authorizer, request: 
     turn.output = encoded(request.obj)
     if turn.output != before:
         turn.all_again()  # calls all webhooks again, also the one that made the last change
-    said = [_said(one, why) for one, why in failures if one.policy.fails]
-    if said:
-        refusal = refuse(request, "admission request denied by policy")
-        details = {**(refusal.details or {}), "causes": [{"message": one} for one in said]}
-        raise StatusError(403, "Invalid", said[0], details)
+    messages = [_said(one, why) for one, why in failures if one.policy.fails]
+    if messages:
+        denial = refuse(request, "admission request denied by policy")
+        details = {**(denial.details or {}), "causes": [{"message": one} for one in messages]}
+        raise StatusError(403, "Invalid", messages[0], details)
 
 
 async def _invoke(
@@ -152,8 +152,8 @@ async def _invoke(
     for index, mutation in enumerate(policy.spec["mutations"]):
         if request.obj is None:
             break
-        made = await settled(lambda at=index, seen=known: policy.made(at, seen), answers)  # type: ignore[misc]
-        await _put(mutation["patchType"], made, invocation.seen, request)
+        result = await settled(lambda at=index, seen=known: policy.made(at, seen), answers)  # type: ignore[misc]
+        await _put(mutation["patchType"], result, invocation.seen, request)
         known = await bindings_of(invocation, request, answers, objects)
     if encoded(request.obj) != before:
         turn.all_again()

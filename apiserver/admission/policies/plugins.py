@@ -1,5 +1,7 @@
-"""The two plugins. Most clusters have no policies, so the code that evaluates them is imported with the first
-policy. If no policy's rules match, a request costs one dictionary lookup.
+"""The ValidatingAdmissionPolicy and MutatingAdmissionPolicy plugins.
+
+Most clusters have no policies, so the evaluation code is imported with the first policy. If no rule matches, a request
+costs one dictionary lookup.
 """
 
 from typing import Any, ClassVar
@@ -42,7 +44,7 @@ class ValidatingPolicies(_Policies):
 
 
 class MutatingPolicies(_Policies):
-    """Runs a second time if a later plugin has changed the object."""
+    """The MutatingAdmissionPolicy plugin. It is reinvoked if a later plugin changes the object."""
 
     name = "MutatingAdmissionPolicy"
     told_by = ("admissionregistration.k8s.io", "mutatingadmissionpolicies")

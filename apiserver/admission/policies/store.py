@@ -30,7 +30,7 @@ from kinds.resources import require
 if TYPE_CHECKING:
     from kinds.admissionregistration.expressions.conditions import MatchConditions
 
-#: No policy judges who may do what: a wrong one could stop the cluster. Webhooks do.
+#: These groups are exempt from policies, since a faulty policy could stop the cluster. Webhooks still apply.
 _REVIEWS = ("authentication.k8s.io", "authorization.k8s.io")
 
 
@@ -46,27 +46,27 @@ class Constraints:
 
     def seen(self, request: AdmissionRequest, others: Sequence[ResourceInfo]) -> ResourceInfo | None:
         """The version of the resource in which the rules match; None if they do not. Ignores selectors."""
-        asked = asked_of(request)
-        if self._ruled(self.excluded, asked, request.name, others) is not None:
+        attributes = asked_of(request)
+        if self._ruled(self.excluded, attributes, request.name, others) is not None:
             return None
-        return self._ruled(self.rules, asked, request.name, others) if self.rules else asked.info
+        return self._ruled(self.rules, attributes, request.name, others) if self.rules else attributes.info
 
     def _ruled(
-        self, rules: tuple[Obj, ...], asked: Asked, name: str, others: Sequence[ResourceInfo]
+        self, rules: tuple[Obj, ...], attributes: Asked, name: str, others: Sequence[ResourceInfo]
     ) -> ResourceInfo | None:
-        for info in (asked.info, *(others if self.equivalent else ())):
+        for info in (attributes.info, *(others if self.equivalent else ())):
             for rule in rules:
                 named = rule.get("resourceNames")
-                if matches(rule, asked, info) and (not named or name in named):
+                if matches(rule, attributes, info) and (not named or name in named):
                     return info
         return None
 
-    def may_concern(self, asked: Asked, others: Sequence[ResourceInfo]) -> bool:
+    def may_concern(self, attributes: Asked, others: Sequence[ResourceInfo]) -> bool:
         """Whether any rule matches, ignoring resource names; the result is cached for each kind of request."""
         if not self.rules:
             return True
-        every = (asked.info, *(others if self.equivalent else ()))
-        return any(matches(rule, asked, info) for rule in self.rules for info in every)
+        every = (attributes.info, *(others if self.equivalent else ()))
+        return any(matches(rule, attributes, info) for rule in self.rules for info in every)
 
 
 class CompiledPolicy:
@@ -88,7 +88,7 @@ class CompiledPolicy:
 
 
 class Binding:
-    """Puts a policy into effect for some requests, with parameters."""
+    """An admission policy binding: its matchResources, paramRef and validationActions."""
 
     def __init__(self, name: str, spec: Obj) -> None:
         self.name = name
@@ -102,7 +102,9 @@ P = TypeVar("P", bound=CompiledPolicy)
 
 @dataclass(frozen=True, slots=True)
 class Invocation(Generic[P]):
-    """A policy to evaluate with one parameter, None if it needs none. `problem` says why that is impossible."""
+    """One evaluation of a policy with a binding and an optional parameter object; `problem` is a
+    configuration error.
+    """
 
     policy: P
     binding: Binding | None
@@ -116,14 +118,14 @@ class _Problem(Exception):
 
 
 class Store(Generic[P]):
-    """`plural` is that of the policies; `make` compiles one."""
+    """An index of the admission policies of the resource `plural` and their bindings. `make` compiles a policy."""
 
     def __init__(self, objects: Objects, catalog: Catalog, plural: str, make: Callable[[Obj], P]) -> None:
         self.objects = objects
         self._catalog = catalog
         self._make = make
         self._policies: dict[tuple[bool, str], P] = {}
-        #: By the rank of their policy: those of files and those of the API know only each other.
+        #: Keyed by the policy's rank. Static bindings bind only static policies, and API bindings only API policies.
         self._bindings: dict[tuple[bool, str], dict[str, Binding]] = {}
         self._known: dict[tuple[object, ...], tuple[tuple[P, ...], tuple[ResourceInfo, ...]]] = {}
         self._generation = -1
@@ -157,20 +159,30 @@ class Store(Generic[P]):
         if self._generation != self._catalog.generation:
             self._known.clear()
             self._generation = self._catalog.generation
-        asked = asked_of(request)
-        info = asked.info
-        key = (info.group, info.version, info.plural, asked.subresource, asked.operation, asked.namespaced)
+        attributes = asked_of(request)
+        info = attributes.info
+        key = (
+            info.group,
+            info.version,
+            info.plural,
+            attributes.subresource,
+            attributes.operation,
+            attributes.namespaced,
+        )
         found = self._known.get(key)
         if found is None:
-            others = tuple(equivalents(asked, self._catalog))
+            others = tuple(equivalents(attributes, self._catalog))
             is_exempt = info.group == REGISTRATION and info.kind in POLICY_KINDS
             ranks = (one for one in sorted(self._policies) if self._bindings.get(one) and not (is_exempt and one[0]))
             bound = map(self._policies.__getitem__, ranks)
-            found = self._known[key] = tuple(one for one in bound if one.constraints.may_concern(asked, others)), others
+            found = self._known[key] = (
+                tuple(one for one in bound if one.constraints.may_concern(attributes, others)),
+                others,
+            )
         return found
 
     async def invocations(self, request: AdmissionRequest) -> AsyncIterator[Invocation[P]]:
-        """What to evaluate for a request: the policies with their bindings, and with the parameters of these."""
+        """Yields each combination of policy, binding and parameter object that matches the request."""
         policies, others = self.candidates(request)
         for policy in policies:
             seen = await self._matching(policy.constraints, request, others)

@@ -1,6 +1,4 @@
-"""ValidatingAdmissionPolicies: if an expression is false, the request is refused, warned about or audited, as the
-binding says.
-"""
+"""Evaluates ValidatingAdmissionPolicies. A false expression triggers the binding's actions: Deny, Warn or Audit."""
 
 import logging
 from collections.abc import Mapping
@@ -57,7 +55,10 @@ class ValidatingPolicy(CompiledPolicy):
         return _Programs(self.spec)
 
     def judge(self, known: Bindings) -> PolicyResult:
-        """May raise `Undecided`; the caller then fetches the authorizer's answer and calls again."""
+        """Evaluates the policy's match conditions, validations and audit annotations.
+
+        May raise `Undecided`; the caller then fetches the authorization decision and calls again.
+        """
         if self.conditions:
             match = self.conditions.evaluate(known, fail=self.fails)
             if match.error:
@@ -143,7 +144,7 @@ class _Programs:
 
 
 async def validate(store: Store[ValidatingPolicy], authorizer: Authorizer, request: AdmissionRequest) -> None:
-    """What the plugin does for requests that a policy may concern."""
+    """Evaluates all matching ValidatingAdmissionPolicies. Raises StatusError for the first denial."""
     denials: list[tuple[Invocation[ValidatingPolicy], PolicyDecision]] = []
     annotations: dict[str, list[str]] = {}
     audited: list[Obj] = []

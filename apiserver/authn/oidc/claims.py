@@ -27,7 +27,7 @@ class Mapper:
         self._user_rules = [(compiled(one.expression, True), one.message) for one in chosen.userValidationRules]
 
     def user(self, claims: Claims) -> User:
-        """Raises TokenRefused."""
+        """Applies the claim mappings and validation rules, and returns the user. Raises `TokenRefused`."""
         seen = {"claims": _numbers(claims)}  # the claims in the form that expressions see
         name = self._name(claims, seen)
         groups = self._group_names(claims, seen)

@@ -1,7 +1,6 @@
-"""The file of `--authentication-config` (AuthenticationConfiguration): the issuers whose tokens are accepted, and how
-to derive users from them.
+"""The AuthenticationConfiguration of `--authentication-config`: trusted JWT issuers and their claim mappings.
 
-Each part checks itself when it is read, so that errors name its place.
+Each struct validates itself when decoded, so that errors carry its field path.
 """
 
 from collections.abc import Iterator, Sequence
@@ -42,9 +41,9 @@ def _environment(about_user: bool) -> Environment:
 
 
 def compiled(text: str, about_user: bool = False, is_condition: bool = False) -> Program:
-    """An expression about the claims, or about the user made of them. Raises ValueError.
+    """Compiles a CEL expression over `claims`, or over `user` if `about_user`. Raises ValueError.
 
-    `claims.example__dot__com` is the claim `example.com`, and the same for fields in claims.
+    `claims.example__dot__com` refers to the claim `example.com`; nested fields are escaped likewise.
     """
     try:
         tree = _environment(about_user).checked(text)
@@ -208,7 +207,10 @@ class AuthenticationConfiguration(Strict, frozen=True):
 
 
 def parse(data: bytes, own_issuers: Sequence[str]) -> AuthenticationConfiguration:
-    """`own_issuers` sign ServiceAccounts' tokens. Raises ValueError that names the first error."""
+    """Parses an AuthenticationConfiguration. Raises ValueError for the first error.
+
+    `own_issuers` are the ServiceAccount token issuers, which the file must not reuse.
+    """
     found = config_file.decode(data, KIND, VERSIONS, AuthenticationConfiguration)
     for index, one in enumerate(found.jwt):
         if one.issuer.url in own_issuers:

@@ -53,7 +53,7 @@ class Issuers:
         return await TokenChain(self._members).authenticate_token(token, audiences)
 
     async def run(self) -> None:
-        """Follows the file, if there is one."""
+        """Reloads `--authentication-config` whenever it changes, if the flag is set."""
         if self._file is not None:
             await self._file.run(self.use)
 

@@ -1,6 +1,4 @@
-"""Accepts the tokens of one issuer, which publishes the URL of its keys (OpenID Connect Discovery 1.0), and the keys
-(RFC 7517).
-"""
+"""Verifies the ID tokens of one OIDC issuer, using OpenID Connect Discovery 1.0 and its JWKS (RFC 7517)."""
 
 from __future__ import annotations
 
@@ -74,9 +72,11 @@ class IssuerTokens:
             raise TokenRefused(f"unsupported algorithm, expected one of {', '.join(self._algorithms)}")
         if not await provider.has_signed(token):
             raise TokenRefused("failed to verify id token signature")
-        told = strings(token.claims.get("aud"))
-        if not any(one in self._audiences for one in told):
-            raise TokenRefused(f"expected one of the audiences {', '.join(self._audiences)}, got {', '.join(told)}")
+        token_audiences = strings(token.claims.get("aud"))
+        if not any(one in self._audiences for one in token_audiences):
+            raise TokenRefused(
+                f"expected one of the audiences {', '.join(self._audiences)}, got {', '.join(token_audiences)}"
+            )
         check_times(token.claims, self._clock.now(), after_end=0.0)
 
     async def _fetch_groups(self, claims: dict[str, Any]) -> None:
@@ -95,16 +95,16 @@ class IssuerTokens:
             raise TokenRefused(f"_claim_names has a source {names[name]} that _claim_sources lacks")
         if not (url := source.get("endpoint")):
             return
-        answer = await self._provider.get(str(url), str(source.get("access_token") or ""))
-        told = parse(answer.decode("ascii", "replace").strip())
-        issuer = _issuer_of(told) if told is not None else ""
-        if told is None or not issuer.startswith("https://"):
+        response = await self._provider.get(str(url), str(source.get("access_token") or ""))
+        claim_token = parse(response.decode("ascii", "replace").strip())
+        issuer = _issuer_of(claim_token) if claim_token is not None else ""
+        if claim_token is None or not issuer.startswith("https://"):
             raise TokenRefused(f"{url} answers with no token of an https issuer")
         provider = self._others.setdefault(issuer, OidcIssuer(issuer, self._clock, self._ca))
-        await self._verify(told, provider)
-        if name not in told.claims:
+        await self._verify(claim_token, provider)
+        if name not in claim_token.claims:
             raise TokenRefused(f"the token of {url} has no claim {name}")
-        claims[name] = told.claims[name]
+        claims[name] = claim_token.claims[name]
 
     async def close(self) -> None:
         for provider in (self._provider, *self._others.values()):
@@ -119,7 +119,7 @@ def _issuer_of(token: Unverified) -> str:
 
 
 class OidcIssuer:
-    """Sends the first request when the first token arrives, so the issuer may start after the apiserver."""
+    """Fetches and caches an OIDC issuer's signing keys, on first use, so the issuer may start after the apiserver."""
 
     def __init__(self, issuer: str, clock: Clock, ca: str = "", discovery_url: str = "") -> None:
         self.issuer = issuer
@@ -134,7 +134,9 @@ class OidcIssuer:
         self._turn = asyncio.Lock()
 
     async def has_signed(self, token: Unverified) -> bool:
-        """Fetches the keys anew if none fits. Raises TokenRefused."""
+        """Verifies a token's signature, refetching the JWKS if no key matches. Raises `TokenRefused` if
+        fetching fails.
+        """
         if self._has_key_of(token):
             return True
         before = self._keys
@@ -164,9 +166,9 @@ class OidcIssuer:
                 if document.get("issuer") != self.issuer or not isinstance(document.get("jwks_uri"), str):
                     raise TokenRefused(f"{self._discovery_url} is not the document of {self.issuer}, or names no keys")
                 self._jwks_uri = document["jwks_uri"]
-            answer = await self._json(self._jwks_uri)
+            response = await self._json(self._jwks_uri)
             self._keys = ()  # the earlier ones end also if none of the new ones can be used
-            self._keys = jwt.PyJWKSet.from_dict(answer).keys
+            self._keys = jwt.PyJWKSet.from_dict(response).keys
         except (TokenRefused, jwt.PyJWTError) as error:
             self._problem = f"fetching keys: {error}"
             self._next = self._clock.monotonic() + (_PAUSE_SECONDS if self._jwks_uri else _RETRY_SECONDS)
@@ -181,7 +183,7 @@ class OidcIssuer:
         return found
 
     async def get(self, url: str, token: str = "") -> bytes:
-        """Raises TokenRefused."""
+        """Fetches a URL, with an optional bearer token, and returns the body. Raises `TokenRefused` on failure."""
         if self._client is None:
             transport = proxied_http.ProxiesOfEnvironment(server_trust.context(self._ca))
             self._client = limited_client(
@@ -189,12 +191,12 @@ class OidcIssuer:
             )
         headers = {"authorization": f"Bearer {token}"} if token else {}
         try:
-            answer = await self._client.get(url, headers=headers)
+            response = await self._client.get(url, headers=headers)
         except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
             raise TokenRefused(f'Get "{url}": {str(error) or type(error).__name__}') from None
-        if answer.status_code != 200:
-            raise TokenRefused(f"{url} answers with {answer.status_code} {answer.reason_phrase}")
-        return answer.content
+        if response.status_code != 200:
+            raise TokenRefused(f"{url} answers with {response.status_code} {response.reason_phrase}")
+        return response.content
 
     async def close(self) -> None:
         if self._client is not None:

@@ -1,1 +1,1 @@
-"""The roles that every cluster has, as tables: for users, for controllers, and within single namespaces."""
+"""The bootstrap RBAC policy: default ClusterRoles, controller roles and namespaced Roles, as text tables."""

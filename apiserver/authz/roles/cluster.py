@@ -7,5 +7,5 @@ CLUSTER_ROLES = parse("cluster.txt")
 
 
 def rules_of(name: str) -> tuple[AccessRule, ...]:
-    """The rules of one of these roles."""
+    """Returns the rules of the bootstrap ClusterRole with this name."""
     return next(role.rules for role in CLUSTER_ROLES if role.name == name)

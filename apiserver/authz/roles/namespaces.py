@@ -1,5 +1,6 @@
-"""The roles of controllers, each bound to the ServiceAccount in kube-system that carries its name, those within system
-namespaces, and all bindings.
+"""The bootstrap controller roles, the Roles of system namespaces, and all bootstrap bindings.
+
+Each controller role is bound to the ServiceAccount of the same name in kube-system.
 """
 
 from apiserver.authz.roles.table import Binding, parse, parse_bindings

@@ -30,7 +30,7 @@ _EVENTS = AccessRule(("create", "patch", "update"), ("", "events.k8s.io"), ("eve
 
 
 class Role(Struct, frozen=True):
-    """`namespace` is empty for a ClusterRole; `gathers` are the labels of roles whose rules it takes over."""
+    """A bootstrap Role, or a ClusterRole if `namespace` is empty. `gathers` are its aggregationRule's labels."""
 
     name: str
     namespace: str = ""
@@ -49,7 +49,7 @@ class Role(Struct, frozen=True):
 
 
 class Binding(Struct, frozen=True):
-    """`name` is the role's unless given."""
+    """A bootstrap RoleBinding or ClusterRoleBinding. `name` defaults to the role's name."""
 
     role: str
     subjects: tuple[str, ...]

@@ -25,7 +25,7 @@ MESSAGE_OVERHEAD: Final = 512 * 1024
 
 @dataclass(frozen=True, slots=True)
 class StoreLimits:
-    """`quota_bytes`: 0 means 2 GiB, a negative number means no limit."""
+    """The quota and request limits of the datastore. `quota_bytes`: 0 means 2 GiB, a negative number no limit."""
 
     quota_bytes: int = 0
     max_txn_ops: int = 128
@@ -44,7 +44,7 @@ class StoreLimits:
 
 
 class Access:
-    """A member as its services see it."""
+    """Gives the gRPC services access to the Raft node, the state machine, authentication and limits."""
 
     def __init__(
         self, node: ReplicatedLog, store: StoreMachine, limits: StoreLimits, tokens: Tokens | SignedTokens
@@ -93,7 +93,7 @@ class Access:
         return Caller(name, accounts.revision) if name else None
 
     def check_known(self, context: CallContext) -> Caller | None:
-        """Like `caller`, but refuses calls without a user if authentication is on. Any user will do."""
+        """Returns the calling user. Rejects anonymous calls if authentication is enabled."""
         caller = self.caller(context)
         if caller is None and self.store.accounts.is_enabled:
             raise refused("user name is empty")
@@ -103,7 +103,9 @@ class Access:
         self.store.accounts.check_admin(self.caller(context))
 
     async def propose(self, request: requests.Request, context: CallContext | None = None) -> Reply:
-        """For a client's request, pass `context`: its user needs the rights."""
+        """Proposes a request through Raft and returns its result. With `context`, the caller's permissions
+        are checked.
+        """
         data = requests.entry(request)
         if context is not None and (caller := self.check_known(context)) is not None:
             data = requests.entry(requests.AsUser(caller.user, caller.revision, data))
@@ -127,16 +129,16 @@ class Access:
         return has_room and bool(node.leader_id) and not (store.accounts.is_enabled or node.is_learner)
 
     def begin(self, data: bytes, call: DirectCall, is_patient: bool = False) -> None:
-        """Like `answer`, but without a task; only if `is_plain`."""
+        """Proposes a request and responds to `call` without an asyncio task. Requires `is_plain`."""
         if len(data) > self.limits.max_request_bytes:
             raise refused("request is too large")
         self.node.begin(data, _Answering(self, call), is_patient)
 
     async def refuse_beyond_quota(self, size: int) -> None:
-        """Raises the alarm at the first request that no longer fits; from then on all members refuse to grow.
+        """Rejects a write that exceeds the quota and activates the NOSPACE alarm, which stops growth on all members.
 
-        What compaction has hidden goes first. Members drop it each in their own time, so after the compaction that ends
-        an alarm, a slower one would raise it again.
+        Compacted history is pruned first. Members prune at their own pace, so a slower one would otherwise reactivate
+        an alarm that a compaction has just resolved.
         """
         if self.store.space.size + size > self._quota:
             await drop_hidden_history(self.store)
@@ -153,7 +155,7 @@ async def drop_hidden_history(store: StoreMachine) -> None:
 
 
 class _Answering:
-    """Converts the result of a proposal to the answer of a call."""
+    """Converts the result of a proposal to the response of a call."""
 
     __slots__ = ("_access", "_call", "cancelled")
 
@@ -188,9 +190,10 @@ Handler = TypeVar("Handler", bound=Callable[..., Awaitable[Any]])
 
 
 async def check_member(access: Access, request: Any, context: CallContext) -> None:
-    """A learner only serves its own reads. A client that demands a leader gets an error at once if there is none.
+    """Checks that this member can serve a request. Raises EtcdError.
 
-    Waits for a token that another member has given out, in an entry that this one has not applied yet.
+    A learner serves only local reads. A client that requires a leader fails at once if there is none. For an unknown
+    token it waits for the log, since another member may have just issued it.
     """
     node = access.node
     if node.is_learner and not (

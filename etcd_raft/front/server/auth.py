@@ -40,6 +40,8 @@ def _logged(name: str) -> Callable[..., Awaitable[bytes]]:
 
 
 class AuthService:
+    """etcd's Auth gRPC service."""
+
     auth_enable, auth_disable = _logged("AuthEnable"), _logged("AuthDisable")
     user_delete = _logged("UserDelete")
     user_grant_role, user_revoke_role = _logged("UserGrantRole"), _logged("UserRevokeRole")
@@ -68,7 +70,9 @@ class AuthService:
 
     @unary
     async def authenticate(self, request: rpc_pb2.AuthenticateRequest, context: CallContext) -> bytes:
-        """Begins again if users or roles have changed meanwhile: the token would be refused."""
+        """Checks a password and issues a token. Retries if users or roles change meanwhile, which invalidates the
+        token.
+        """
         accounts, tokens = self.access.store.accounts, self.access.tokens
         await self.access.node.read_index()
         while True:

@@ -10,6 +10,8 @@ from skiff_pb.etcd import rpc_pb2
 
 
 class ClusterService:
+    """etcd's Cluster gRPC service: lists, adds, updates, promotes and removes members."""
+
     def __init__(self, access: Access) -> None:
         self.access = access
 

@@ -77,21 +77,23 @@ class Bell:
 
 
 class Contest:
+    """The ordered queue of keys behind etcd's locks and elections."""
+
     def __init__(self, access: Access, rng: Rng) -> None:
         self.access = access
         self._rng = rng
 
     async def enter(self, name: bytes, lease: int, value: bytes, context: CallContext) -> Contender:
-        """Takes a place, or finds the one that the same lease has already. Raises Refusal."""
+        """Creates the contender's key, or returns the one that its lease already has. Raises EtcdError."""
         if not lease:
             lease = self._rng.getrandbits(63) or 1
             await self.access.propose(requests.LeaseGrant(lease, SESSION_SECONDS), context)
         key = b"%b/%x" % (name, lease)
         put = rpc_pb2.PutRequest(key=key, value=value, lease=lease)
-        answer = await self._if_created(key, 0, put, context)
-        if answer.succeeded:
-            return Contender(name, key, answer.header.revision, lease, value)
-        mine = answer.responses[0].response_range.kvs[0]
+        response = await self._if_created(key, 0, put, context)
+        if response.succeeded:
+            return Contender(name, key, response.header.revision, lease, value)
+        mine = response.responses[0].response_range.kvs[0]
         return Contender(name, key, mine.create_revision, lease, mine.value)
 
     async def _if_created(
@@ -104,19 +106,19 @@ class Contest:
         return rpc_pb2.TxnResponse.FromString(await self.access.answer(request, context))
 
     async def proclaim(self, place: Contender, value: bytes, context: CallContext) -> bool:
-        """Writes a new value if the place is still held; False if it is not."""
+        """Updates the contender's value; returns False if its key no longer exists."""
         put = rpc_pb2.PutRequest(key=place.key, value=value, lease=place.lease)
         return (await self._if_created(place.key, place.created, put, context)).succeeded
 
     async def leave(self, place: Contender, context: CallContext) -> None:
-        """Gives up the place if it is still held."""
+        """Deletes the contender's key if it still exists."""
         compare = rpc_pb2.Compare(key=place.key, target=rpc_pb2.Compare.CREATE, create_revision=place.created)
         delete = rpc_pb2.RequestOp(request_delete_range=rpc_pb2.DeleteRangeRequest(key=place.key))
         request = rpc_pb2.TxnRequest(compare=[compare], success=[delete])
         await self.access.propose(request, context)
 
     async def win(self, place: Contender, context: CallContext) -> None:
-        """Waits until no earlier contender is left; if cancelled, gives up the place. Raises Refusal, RpcError."""
+        """Waits until no earlier contender is left; deletes the key if cancelled. Raises EtcdError or RpcError."""
         bell = Bell(self.access, place.prefix)
         try:
             while (first := self.first(place.prefix)) is not None and first.create < place.created:
@@ -140,12 +142,14 @@ class Contest:
         return min(records, key=lambda record: record.create, default=None)
 
     async def check_readable(self, prefix: bytes, context: CallContext) -> None:
-        """Waits until this member is up to date, and checks the right to read `prefix`. Raises Refusal."""
+        """Waits until this member is up to date, and checks read permission on `prefix`. Raises EtcdError."""
         await self.access.node.read_index()
         self.access.store.accounts.check(self.access.caller(context), prefix, prefix_end(prefix), READ)
 
 
 class LockAndElectionService:
+    """etcd's v3lock and v3election gRPC services."""
+
     def __init__(self, access: Access, contest: Contest) -> None:
         self.access = access
         self._contest = contest
@@ -195,11 +199,11 @@ class LockAndElectionService:
         """Yields every leader from now on, and every value that it proclaims."""
         prefix = request.name + b"/"
         await self._contest.check_readable(prefix, context)
-        told: KeyRecord | None = None
+        last_sent: KeyRecord | None = None
         with closing(Bell(self.access, prefix)) as bell:
             while True:
-                for record in self._news(prefix, told):
-                    told = record
+                for record in self._news(prefix, last_sent):
+                    last_sent = record
                     yield self._told(record)
                 await bell.wait()
 

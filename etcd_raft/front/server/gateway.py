@@ -1,6 +1,6 @@
 """etcd's JSON gateway: a POST with JSON for every rpc, with bytes in base64; used by curl and some libraries.
 
-The path of each rpc is the option `post` of its method in the .proto files. A stream of answers is sent as lines of
+The path of each rpc is the option `post` of its method in the .proto files. A stream of responses is sent as lines of
 `{"result": …}`; a stream of requests is a body with several JSON objects.
 """
 
@@ -47,10 +47,10 @@ class _Context:
     peer_certificate = None
 
     def __init__(self, request: PlainRequest) -> None:
-        told = request.headers
+        headers = request.headers
         self.metadata: Mapping[str, str] = {
-            "authorization": told.get("authorization", ""),
-            **{name.removeprefix(_METADATA): value for name, value in told.items() if name.startswith(_METADATA)},
+            "authorization": headers.get("authorization", ""),
+            **{name.removeprefix(_METADATA): value for name, value in headers.items() if name.startswith(_METADATA)},
         }
 
     def cancelled(self) -> bool:
@@ -92,7 +92,7 @@ class _Route:
         return json_format.MessageToDict(message, preserving_proto_field_name=True)
 
     async def _stream(self, responses: AsyncIterator[bytes | Message]) -> PlainResponse:
-        """The status is that of the first answer; later errors are sent as a line."""
+        """The status is that of the first response; later errors are sent as a line."""
         lines = self._lines(responses)
         try:
             status, first = await anext(lines)
@@ -123,7 +123,7 @@ class _Route:
 
 
 class Gateway:
-    """Gets `services` as `host` has them. `otherwise` answers paths that are not below /v3."""
+    """Serves the gRPC `services` of `host` as JSON under /v3. `otherwise` handles all other paths."""
 
     def __init__(
         self, services: Sequence[RpcService], host: Http2Host, has_users: Callable[[], bool], otherwise: ServePlain
@@ -153,8 +153,8 @@ class Gateway:
             return await route.answer(request)
         except RpcError as error:
             # A 401 answer must name the authentication scheme (RFC 9110, 15.5.2).
-            asks = (("WWW-Authenticate", error.message),) if error.code is Code.UNAUTHENTICATED else ()
-            return PlainResponse(_STATUS.get(error.code, 500), _JSON, _encoded(_status(error)), asks)
+            challenge = (("WWW-Authenticate", error.message),) if error.code is Code.UNAUTHENTICATED else ()
+            return PlainResponse(_STATUS.get(error.code, 500), _JSON, _encoded(_status(error)), challenge)
 
 
 def _status(error: RpcError) -> dict[str, object]:

@@ -12,7 +12,7 @@ _LOOK_SECONDS: Final = 1.0
 
 
 class HealthService:
-    """A member is healthy if it knows a leader: without one, writes and linearizable reads fail."""
+    """The gRPC health service. Reports SERVING while a leader is known, which writes and linearizable reads need."""
 
     def __init__(self, access: Access, clock: Clock, names: frozenset[str]) -> None:
         self.access = access
@@ -31,11 +31,11 @@ class HealthService:
     ) -> AsyncIterator[health_pb2.HealthCheckResponse]:
         if request.service not in self._names:
             yield health_pb2.HealthCheckResponse(status=health_pb2.HealthCheckResponse.SERVICE_UNKNOWN)
-        told: int | None = None
+        last_sent: int | None = None
         while True:
             status = self._status()
-            if request.service in self._names and status != told:
-                told = status
+            if request.service in self._names and status != last_sent:
+                last_sent = status
                 yield health_pb2.HealthCheckResponse(status=status)
             await self._clock.sleep(_LOOK_SECONDS)
 

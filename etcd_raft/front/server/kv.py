@@ -25,6 +25,8 @@ _SLICE_RECORDS = 1000
 
 
 class KvService:
+    """etcd's KV gRPC service: Range, Put, DeleteRange, Txn and Compact."""
+
     def __init__(self, access: Access) -> None:
         self.access = access
 
@@ -57,13 +59,13 @@ class KvService:
             part.limit = min(left, _STREAM_KEYS) if left else _STREAM_KEYS
             space = self.access.store.space
             check_revision(space, part.revision)
-            answer = rpc_pb2.RangeResponse.FromString(self.access.header() + range_body(space, part))
-            left -= len(answer.kvs) if left else 0
-            ends = not answer.more or (request.limit and not left)
-            yield rpc_pb2.RangeStreamResponse(range_response=answer)
+            response = rpc_pb2.RangeResponse.FromString(self.access.header() + range_body(space, part))
+            left -= len(response.kvs) if left else 0
+            ends = not response.more or (request.limit and not left)
+            yield rpc_pb2.RangeStreamResponse(range_response=response)
             if ends:
                 return
-            part.key = answer.kvs[-1].key + b"\0"
+            part.key = response.kvs[-1].key + b"\0"
 
     @unary
     async def put(self, request: rpc_pb2.PutRequest, context: CallContext) -> bytes:
@@ -126,16 +128,16 @@ class KvService:
 
     @unary
     async def compact(self, request: rpc_pb2.CompactionRequest, context: CallContext) -> bytes:
-        """With `physical`, it answers when the hidden history has been freed."""
+        """Compacts the history up to a revision. With `physical`, responds only after that history has been freed."""
         self.access.check_admin(context)  # it takes everybody's history
-        answer = await self.access.answer(request, context)
+        response = await self.access.answer(request, context)
         if request.physical:
             await drop_hidden_history(self.access.store)
-        return answer
+        return response
 
 
 async def _encoded(header: bytes, found: Selected) -> bytes:
-    """Encodes a long answer in slices: a leader that is silent for a second is replaced."""
+    """Encodes a long response in slices: a leader that is silent for a second is replaced."""
     count = len(found.records)
     if count <= _SLICE_RECORDS:
         return b"".join((header, found.encoded(), found.tail))
@@ -186,9 +188,9 @@ def _check_writes(operations: Iterable[rpc_pb2.RequestOp]) -> tuple[set[bytes], 
     """The keys that a branch puts, once each, and the ranges that it deletes, which must not contain them."""
     puts: set[bytes] = set()
     deletes = [
-        (one.request_delete_range.key, range_bounds(one.request_delete_range.range_end))
-        for one in operations
-        if one.HasField("request_delete_range")
+        (operation.request_delete_range.key, range_bounds(operation.request_delete_range.range_end))
+        for operation in operations
+        if operation.HasField("request_delete_range")
     ]
 
     def add(keys: Iterable[bytes]) -> None:
@@ -197,11 +199,14 @@ def _check_writes(operations: Iterable[rpc_pb2.RequestOp]) -> tuple[set[bytes], 
                 raise refused("duplicate key given in txn request")
             puts.add(key)
 
-    for one in operations:
-        if one.HasField("request_txn"):
+    for operation in operations:
+        if operation.HasField("request_txn"):
             # Only one of the branches will run, so they may overlap each other, but not the other operations.
-            success, failure = _check_writes(one.request_txn.success), _check_writes(one.request_txn.failure)
+            success, failure = (
+                _check_writes(operation.request_txn.success),
+                _check_writes(operation.request_txn.failure),
+            )
             add(success[0] | failure[0])
             deletes += success[1] + failure[1]
-    add(one.request_put.key for one in operations if one.HasField("request_put"))
+    add(operation.request_put.key for operation in operations if operation.HasField("request_put"))
     return puts, deletes

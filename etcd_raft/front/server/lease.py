@@ -34,7 +34,7 @@ _RENEWAL_SECONDS = 3.0
 
 
 class LeaseService:
-    """`peers` lets a follower ask the leader, whose clock decides."""
+    """etcd's Lease service. Followers use `peers` to query the leader, whose clock decides expiry."""
 
     def __init__(self, access: Access, leases: LeaseClock, rng: Rng, peers: "PeerQuestions | None" = None) -> None:
         self.access = access
@@ -58,7 +58,7 @@ class LeaseService:
     async def lease_keep_alive(
         self, incoming: AsyncIterator[rpc_pb2.LeaseId], context: CallContext
     ) -> AsyncIterator[rpc_pb2.LeaseKeepAliveResponse]:
-        """For an unknown lease the answer is TTL 0, which tells clients that it has expired."""
+        """Renews leases. An unknown lease gets TTL 0, which tells the client that it has expired."""
         await check_member(self.access, incoming, context)
         async for request in incoming:
             # From before the renewal: a client must not take a revision for covered at which the lease has ended.

@@ -24,6 +24,8 @@ ALARM_NAMES: Final[dict[int, str]] = {rpc_pb2.NOSPACE: "NOSPACE", rpc_pb2.CORRUP
 
 
 class MaintenanceService:
+    """etcd's Maintenance gRPC service."""
+
     def __init__(self, access: Access) -> None:
         self.access = access
 

@@ -2,7 +2,7 @@
 
 A stream keeps unsent events per watch, so changes that arrive while it is writing are sent in one response. Their size
 is limited: beyond the limit, a watch falls behind and later reads the missing events from the history. Responses are
-cut to about the size of the largest request, since most gRPC clients refuse a message of more than 4 MB.
+cut to about the size of the largest request, since most gRPC clients reject a message of more than 4 MB.
 """
 
 import asyncio
@@ -31,6 +31,8 @@ _NO_LEADER_SECONDS = 3.0
 
 
 class WatchService:
+    """etcd's Watch gRPC service."""
+
     def __init__(self, access: Access, clock: Clock) -> None:
         self.access = access
         self._clock = clock

@@ -1,1 +1,1 @@
-"""Users, roles and their rights: the replicated table (`accounts`), passwords, and this member's tokens."""
+"""etcd authentication: the replicated users, roles and permissions, password hashes, and tokens."""

@@ -1,4 +1,4 @@
-"""Checks the rights that a request needs, when it is applied: they may have changed since it was sent."""
+"""Checks a request's permissions when it is applied, since they may have changed after it was proposed."""
 
 from etcd_raft.store.auth.accounts import READ, WRITE, Accounts, Caller
 from etcd_raft.store.lease.table import Lease, LeaseTable
@@ -21,7 +21,7 @@ def check_delete(accounts: Accounts, caller: Caller | None, request: rpc_pb2.Del
 
 
 def check_txn(accounts: Accounts, leases: LeaseTable, caller: Caller | None, request: rpc_pb2.TxnRequest) -> None:
-    """Checks both branches, whichever will run."""
+    """Checks the permissions for a transaction's comparisons and for both of its branches."""
     for comparison in request.compare:
         accounts.check(caller, comparison.key, comparison.range_end, READ)
     for branch in (request.success, request.failure):
@@ -38,7 +38,7 @@ def check_txn(accounts: Accounts, leases: LeaseTable, caller: Caller | None, req
 
 
 def check_lease(accounts: Accounts, caller: Caller | None, lease: Lease, kind: int = WRITE) -> None:
-    """Who attaches a key to a lease or ends the lease affects all its keys, and needs rights for all of them."""
+    """Requires permission on every key of a lease, since attaching to it or revoking it affects them all."""
     if not accounts.is_admin(caller):
         for key in lease.keys:
             accounts.check(caller, key, b"", kind)

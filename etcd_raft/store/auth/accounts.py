@@ -1,6 +1,6 @@
 """The replicated part of authentication: users, roles, permissions, and whether authentication is on.
 
-A request carries the revision with which its sender was checked: it is refused if rights have changed since.
+A request carries the revision with which its sender was checked: it is rejected if permissions have changed since.
 """
 
 from collections.abc import Callable
@@ -19,7 +19,7 @@ READWRITE: Final = int(rpc_pb2.Permission.READWRITE)
 
 
 class User(msgspec.Struct, array_like=True):
-    """`password` is a hash; empty for a user who can only use a certificate."""
+    """An etcd user. `password` is a hash; empty for a user who can only authenticate with a certificate."""
 
     name: str
     password: str
@@ -27,12 +27,14 @@ class User(msgspec.Struct, array_like=True):
 
 
 class Permission(msgspec.Struct, frozen=True, array_like=True):
+    """Read or write access to a key range."""
+
     kind: int
     key: bytes
     range_end: bytes
 
     def message(self) -> rpc_pb2.Permission:
-        """An unknown type of permission grants nothing, but it is stored, listed and saved."""
+        """Converts to protobuf. An unknown permission type grants nothing, but is preserved."""
         return rpc_pb2.Permission(permType=self.kind, key=self.key, range_end=self.range_end)  # type: ignore[arg-type]
 
 
@@ -49,7 +51,7 @@ class Caller(msgspec.Struct, frozen=True):
 
 
 class Dump(msgspec.Struct, frozen=True, array_like=True):
-    """The table in a snapshot."""
+    """The users, roles and auth revision, as stored in a snapshot."""
 
     is_enabled: bool
     revision: int
@@ -58,6 +60,8 @@ class Dump(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Accounts:
+    """etcd's replicated users and roles, and the permission checks based on them."""
+
     def __init__(self) -> None:
         self.is_enabled = False
         self.revision = 1
@@ -80,7 +84,7 @@ class Accounts:
         return user
 
     def check(self, caller: Caller | None, key: bytes, range_end: bytes, kind: int) -> None:
-        """Raises Refusal unless the caller may read or write the whole range."""
+        """Raises EtcdError unless the caller may read or write the whole key range."""
         if not self.is_enabled:
             return
         user = self.check_caller(caller)

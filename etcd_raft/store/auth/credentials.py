@@ -18,14 +18,14 @@ _TOKEN_BITS: Final = 128
 
 
 def hash_password(password: str, rng: Rng) -> str:
-    """Takes tens of milliseconds on purpose: call it on another thread."""
+    """Hashes a password with scrypt. It deliberately takes tens of milliseconds, so call it on another thread."""
     salt = rng.getrandbits(128).to_bytes(16, "big")
     digest = hashlib.scrypt(password.encode(), salt=salt, n=_COST, r=_BLOCKS, p=1, maxmem=_MEMORY)
     return f"scrypt${base64.b64encode(salt).decode()}${base64.b64encode(digest).decode()}"
 
 
 def is_password(password: str, hashed: str) -> bool:
-    """Takes as long as hashing does."""
+    """Returns whether a password matches a hash. It is as slow as `hash_password`."""
     kind, _, rest = hashed.partition("$")
     salt, _, digest = rest.partition("$")
     if kind != "scrypt":
@@ -50,7 +50,7 @@ class Tokens:
         accounts.on_revoked = self._revoke
 
     def issue(self, user: str, revision: int) -> str:
-        """Valid from the moment when the log assigns it."""
+        """Returns a random token, which becomes valid when its Raft entry is applied."""
         return f"{self._rng.getrandbits(_TOKEN_BITS):032x}"
 
     def caller(self, token: str) -> Caller:

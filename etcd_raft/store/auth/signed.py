@@ -67,7 +67,7 @@ def parse_token_flag(text: str) -> SigningOptions | None:
 
 
 class SignedTokens:
-    """Raises SigningError if the key files do not fit."""
+    """Issues and verifies JWT auth tokens. Raises SigningError if the key files do not match the options."""
 
     is_logged = False
 

@@ -17,6 +17,8 @@ CHECKPOINT_SECONDS: Final = 300.0
 
 
 class LeaseClock(TableWatcher):
+    """Tracks lease deadlines by this member's monotonic clock."""
+
     def __init__(self, table: LeaseTable, clock: Clock) -> None:
         self._table = table
         self._clock = clock

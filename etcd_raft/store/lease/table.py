@@ -11,9 +11,10 @@ MAX_TTL: Final = 9_000_000_000
 
 
 class Lease:
-    """`remaining` is the rest of the TTL that the leader last recorded, 0 if none; a new leader starts from there.
+    """An etcd lease and its attached keys.
 
-    `renewals` counts only renewals through the log, not those by the leader alone.
+    `remaining` is the last checkpointed TTL, or 0; a new leader starts from there. `renewals` counts only renewals
+    through the Raft log, not those by the leader alone.
     """
 
     __slots__ = ("id", "keys", "remaining", "renewals", "ttl")
@@ -39,7 +40,7 @@ class Watcher:
     """Called on this member after leases appear or disappear; does nothing by default."""
 
     def begun(self, lease: Lease) -> None:
-        """It was granted or renewed, so its whole time begins."""
+        """Called when a lease was granted or renewed, so that its full TTL starts."""
 
     def revoked(self, lease_id: int) -> None: ...
 
@@ -48,6 +49,8 @@ class Watcher:
 
 
 class LeaseTable:
+    """The replicated leases by ID."""
+
     def __init__(self) -> None:
         self.leases: dict[int, Lease] = {}
         self.watcher = Watcher()

@@ -22,7 +22,7 @@ _MOD: Final = attrgetter("mod")
 
 
 def in_range(key: bytes, start: bytes, end: bytes | None) -> bool:
-    """`end` None: only the key itself; empty: everything from `start` on."""
+    """Returns whether a key is in [start, end). An `end` of None means only `start`; an empty one means no bound."""
     if end is None:
         return key == start
     return key >= start and (not end or key < end)
@@ -36,7 +36,7 @@ def range_bounds(range_end: bytes) -> bytes | None:
 
 
 class Keyspace:
-    """Revisions begin at 1 (nothing written yet). `compacted` is the oldest revision that can still be read."""
+    """The MVCC key space. Revisions begin at 1 (empty); `compacted` is the oldest revision that can be read."""
 
     def __init__(self, recent: Recent | None = None) -> None:
         """Without `recent`, everything stays in memory."""
@@ -157,7 +157,7 @@ class Keyspace:
         self.compacted = revision
 
     def raise_to(self, revision: int) -> None:
-        """Compacts all history, and leaves out the revisions up to this one: clients that have seen some notice it."""
+        """Bumps the revision and compacts all history, so that clients which have seen skipped revisions notice."""
         self.compacted = self.revision
         while self.must_prune:
             self.prune(self.revision)

@@ -1,4 +1,4 @@
-"""Reads the key space that `dump` has written. Values are not copied: whole chunks go to the shelf."""
+"""Loads the key space from a snapshot. Values are not copied: whole chunks go to memory-mapped spill files."""
 
 import struct
 from collections.abc import Iterable, Iterator

@@ -1,4 +1,4 @@
-"""Answers range requests: selects the records and encodes the response."""
+"""Serves range requests: selects the records and encodes the response."""
 
 import heapq
 from collections.abc import Callable, Iterator, Sequence
@@ -26,7 +26,7 @@ _SORT_ORDERS: Final = frozenset(rpc_pb2.RangeRequest.SortOrder.values())
 
 
 def check_range(request: rpc_pb2.RangeRequest) -> None:
-    """Checks that do not depend on the state."""
+    """Validates the key and sort options of a range request. Raises EtcdError."""
     if not request.key:
         raise refused("key is not provided")
     if request.sort_target not in _SORT_KEYS or request.sort_order not in _SORT_ORDERS:

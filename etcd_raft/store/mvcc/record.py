@@ -16,7 +16,7 @@ _WINDOW, _MEMORY = -12, 5
 
 
 class Packed(msgspec.Struct, frozen=True, gc=False):
-    """An encoded KeyValue, compressed by what it has in common with `like`."""
+    """An encoded KeyValue, compressed with `like` as the zlib dictionary."""
 
     like: bytes
     data: bytes
@@ -76,7 +76,7 @@ class Packer:
         self._like = b""
 
     def pack(self, record: KeyRecord) -> None:
-        """The first one is only a model for the others."""
+        """Compresses a record in place if that halves it. The first record only serves as the dictionary."""
         if record.place < _LEAST_PACKED or not isinstance(record.kept, bytes):
             return
         field = record.field

@@ -1,7 +1,7 @@
-"""Keeps the newest records' bytes in memory and moves those of older ones to a shelf: files outside of Python's heap.
+"""Keeps the newest values in memory and spills older ones to memory-mapped files (the shelf).
 
-The shelf only extends the memory. After a restart it is filled anew, from the snapshot and the log; so it is never
-synced, and a crash cannot damage it. Keys, revisions and indexes stay in memory.
+These files only extend memory. After a restart they are rebuilt from the snapshot and the WAL, so they are never synced
+and a crash cannot damage them. Keys, revisions and indexes stay in memory.
 """
 
 from collections.abc import Callable

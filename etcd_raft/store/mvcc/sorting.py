@@ -1,4 +1,4 @@
-"""Sorts beside an event loop. One call of `sorted` keeps the interpreter lock to its end, as would compiled code."""
+"""Sorts in short steps, so that the event loop's thread can run: one `sorted` call or compiled code holds the GIL."""
 
 from bisect import bisect_right
 from collections.abc import Callable

@@ -53,7 +53,7 @@ def _read(request: bytes) -> tuple[bytes, int, int, int, int] | None:
 
 def _number(request: bytes, position: int, tag: int) -> tuple[int, int]:
     """The varint after this tag, and the position after it. Raises IndexError if there is another tag, or if the number
-    is longer than it must be: protobuf refuses some of these, and every member has to read an entry of the log.
+    is longer than it must be: protobuf rejects some of these, and every member has to read an entry of the log.
     """
     if request[position] != tag:
         raise IndexError
@@ -76,7 +76,10 @@ def _get(named: bytes) -> bytes:
 
 
 def swap(space: Keyspace, leases: LeaseTable, request: bytes) -> Reply | None:
-    """None if `transaction.transact` has to do it: the form is another one, or nothing will be written."""
+    """Applies a compare-and-swap transaction on the fast path.
+
+    Returns None if it has another form or would write nothing; `transaction.transact` must then handle it.
+    """
     found = read(request)
     if found is None:
         return None

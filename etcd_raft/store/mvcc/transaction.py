@@ -76,7 +76,7 @@ class Write:
                 self._leases.move(record.key, record.lease, 0)
 
     def run(self, request: rpc_pb2.TxnRequest, path: Iterator[bool], reads: bool) -> bytes:
-        """`path` gives, for this transaction and the nested ones in order, whether their comparisons hold."""
+        """Executes a transaction. `path` yields the comparison results for it and its nested transactions, in order."""
         succeeded = next(path)
         parts = [b"\x10\x01"] if succeeded else []
         for operation in request.success if succeeded else request.failure:
@@ -109,7 +109,7 @@ def put(space: Keyspace, leases: LeaseTable, request: rpc_pb2.PutRequest) -> Rep
 
 
 def put_plain(space: Keyspace, leases: LeaseTable, request: bytes) -> Reply:
-    """For a `requests.PLAIN_PUT`, including its first byte; most writes are of this kind."""
+    """Applies a put with only a key and a value, the most common write. `request` includes its type byte."""
     record, old = space.put(key_of_plain(request), b"", 0, space.revision + 1, request)
     space.commit((record,))
     if old is not None and old.lease:
@@ -124,7 +124,10 @@ def delete_range(space: Keyspace, leases: LeaseTable, request: rpc_pb2.DeleteRan
 
 
 def transact(space: Keyspace, leases: LeaseTable, request: rpc_pb2.TxnRequest, reads: bool = True) -> Reply:
-    """Without `reads`, ranges are only checked: an answer too large for memory must not end all members for good."""
+    """Evaluates and applies a transaction.
+
+    Without `reads`, ranges are only validated: a response too large for memory must not crash all members for good.
+    """
     path = list(_path(space, request))
     _check(space, leases, request, iter(path))
     write = Write(space, leases)

@@ -54,11 +54,11 @@ class Sink(Protocol):
     """Receives the batches of watchers."""
 
     def offer(self, watcher: "Watcher", events: bytes, revision: int) -> bool:
-        """False if there is no room: the watcher falls behind, and nothing of the batch counts as delivered."""
+        """Delivers events. Returns False if there is no room: nothing is delivered, and the watcher falls behind."""
         ...
 
     def fall_behind(self, watcher: "Watcher") -> None:
-        """From now on the watcher must use `catch_up`."""
+        """Called when a watcher becomes unsynced and must read the history with `catch_up`."""
         ...
 
 
@@ -129,7 +129,7 @@ class WatchTable:
         return sum(len(group.watchers) for group in self._groups.values())
 
     def add(self, watcher: Watcher) -> None:
-        """A watcher that needs no past changes is current at once; any other must catch up first."""
+        """Registers a watcher as synced if it needs no past changes; otherwise it must catch up first."""
         if watcher.needs > self._space.revision:
             self._join(watcher)
 

@@ -1,7 +1,7 @@
-"""Protobuf encoding by hand, so that many answers can use the same bytes.
+"""Protobuf encoding by hand, so that many responses can use the same bytes.
 
 A key's `KeyValue` is encoded once, when it is written, as field 2 of the surrounding message: `RangeResponse.kvs`,
-`PutResponse.prev_kv` and `Event.kv` all have that number. An answer then only joins bytes.
+`PutResponse.prev_kv` and `Event.kv` all have that number. A response then only joins bytes.
 """
 
 from component_base.varints import number, read_varint, sized, small_varint, varint
@@ -13,9 +13,9 @@ _FIELD_1 = 0x0A
 
 
 def encode_kv(key: bytes, value: bytes, create: int, mod: int, version: int, lease: int) -> bytes:
-    """For an existing key: the key and its revisions are not empty.
+    """Encodes the KeyValue of an existing key; the key and its revisions must not be empty.
 
-    Every member does this for every write: this takes half as long as encoding a message object.
+    Every member does this for every write, and it takes half as long as encoding a message object.
     """
     written = varint(mod)
     created = written if create == mod else varint(create)
@@ -48,7 +48,7 @@ def plain_key(request: bytes) -> bytes | None:
 
 
 def key_of_plain(request: bytes) -> bytes:
-    """The same for a request that is known to have a `plain_key`: every member needs it for every write."""
+    """Returns the key of a request that `plain_key` has already validated. Every member calls it for every write."""
     return request[3 : 3 + request[2]]
 
 
@@ -81,10 +81,10 @@ def decode_kv(field: bytes) -> rpc_pb2.KeyValue:
 
 
 def as_field_3(field: bytes) -> bytes:
-    """`Event.prev_kv` and `DeleteRangeResponse.prev_kvs` have the number 3 instead."""
+    """Retags an encoded KeyValue as field 3, for `Event.prev_kv` and `DeleteRangeResponse.prev_kvs`."""
     return b"\x1a" + field[1:]
 
 
 def revision_header(revision: int) -> bytes:
-    """The header in the answers within a transaction, which only contains the revision."""
+    """The header in the responses within a transaction, which only contains the revision."""
     return sized(b"\x0a", number(b"\x18", revision))

@@ -81,7 +81,7 @@ class Expressions:
     def compile(
         self, texts: Sequence[str], wanted: Sequence[Type], *, authorizer: bool = True, patches: bool = False
     ) -> list[Compiled | None]:
-        """One result for each text; None for an empty one."""
+        """Compiles each expression against the allowed result types; an empty expression gives None."""
         env = self._environment(authorizer=authorizer, patches=patches)
         return [compiled(env, text, wanted) if text else None for text in texts]
 
@@ -106,12 +106,12 @@ KINDS: dict[str, tuple[Sequence[Type], bool, bool]] = {
 
 @cached_if_short(1024, longest=4096)
 def condition_complaint(text: str, *, params: bool) -> str:
-    """Why a match condition is invalid, "" if it is valid."""
+    """Returns the compile error of a match condition, or "" if it is valid."""
     return compiled(environment(params=params), text, (types.BOOL,)).error
 
 
 class PolicyExpressions:
-    """The expressions of one policy; each can use the variables defined before it."""
+    """Validates the CEL expressions of one policy; each can use the variables defined before it."""
 
     def __init__(self, spec: Obj) -> None:
         composes = bool(spec.get("variables") or spec.get("mutations"))
@@ -124,7 +124,7 @@ class PolicyExpressions:
         return [invalid(path, text, wrong)] if wrong else []
 
     def check(self, kind: str, text: str, path: Path, missing: str = "") -> Errors:
-        """`kind` is a key of `KINDS`; `missing` is the message for an empty expression."""
+        """Validates one expression. `kind` is a key of `KINDS`; `missing` is the message if it is empty."""
         if not text.strip():
             return [required(path, missing)]
         wanted, authorizer, trimmed = KINDS[kind]

@@ -62,9 +62,10 @@ def environment(
     param_type: Type = types.DYN,
     libraries: tuple[Library, ...] = (),
 ) -> Environment:
-    """`variables` are those of a policy with the types of their results.
+    """Builds the CEL environment for admission expressions.
 
-    `objects` is the type of `object` and `oldObject` if their schema is known, with the provider of its fields.
+    `variables` maps a policy's variables to their result types. `objects` is the type of `object` and `oldObject` if
+    their schema is known, with the provider of its fields.
     """
     from apimachinery.cel.libraries.authorizer import AUTHORIZER_TYPE, RESOURCE_TYPE
 
@@ -85,15 +86,16 @@ def environment(
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """An expression with its program, or the `error` why it is invalid."""
+    """A CEL expression with its compiled program, or its compile `error`."""
 
     text: str
     program: Program | None
     error: str = ""
 
     def run(self, bindings: Mapping[str, Any], budget: Budget) -> Any:
-        """The result. Raises CelError with upstream's text, or OutOfBudget, after which nothing more should be
-        evaluated.
+        """Evaluates the expression.
+
+        Raises CelError with upstream's message, or `OutOfBudget`, after which nothing more should be evaluated.
         """
         if self.program is None:
             raise CelError(f"compilation error: {self.error}")
@@ -106,7 +108,7 @@ class Compiled:
 
 
 def compiled(env: Environment, text: str, wanted: Sequence[Type] = ()) -> Compiled:
-    """`wanted` are the allowed result types; empty means any."""
+    """Compiles an expression and checks that its result type is in `wanted` (empty: any type)."""
     try:
         program = env.compile(text)
     except CelCompileError as error:
@@ -120,7 +122,7 @@ def compiled(env: Environment, text: str, wanted: Sequence[Type] = ()) -> Compil
 
 @dataclass(frozen=True, slots=True)
 class Match:
-    """`error` is set if the conditions failed and the failure policy is Fail."""
+    """The result of evaluating matchConditions. `error` is set if evaluation failed and the failure policy is Fail."""
 
     matches: bool
     error: str = ""
@@ -141,7 +143,7 @@ class MatchConditions:
         return bool(self._conditions)
 
     def evaluate(self, bindings: Mapping[str, Any], *, fail: bool) -> Match:
-        """`fail` is whether the failure policy is Fail. May raise `libraries.authorizer.Undecided`."""
+        """Evaluates the conditions; `fail` is whether the failure policy is Fail. May raise `Undecided`."""
         budget = Budget(MATCH_CONDITIONS_BUDGET)
         wrong: list[str] = []
         for condition in self._conditions:

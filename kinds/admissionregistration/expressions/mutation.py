@@ -25,7 +25,7 @@ def _escape_key(text: str) -> str:
 
 
 class PatchTypes(ObjectTypes):
-    """`JSONPatch`, and every type whose name is a path below `Object`, with arbitrary fields."""
+    """The CEL type provider for mutations: `JSONPatch`, and `Object` and its nested types with arbitrary fields."""
 
     def known(self, name: str) -> bool:
         return _is_object(name) or name == JSON_PATCH.name or super().known(name)

@@ -17,7 +17,7 @@ _EITHER = "int-or-string"
 
 
 class SchemaTypes(ObjectTypes):
-    """Object types by the names of their schemas, for expressions about several kinds."""
+    """A CEL type provider backed by OpenAPI schemas, for expressions that apply to several kinds."""
 
     def __init__(self) -> None:
         super().__init__()

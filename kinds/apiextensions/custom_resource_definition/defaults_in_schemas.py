@@ -1,4 +1,4 @@
-"""Checks default values in the schemas of definitions: they must be valid themselves."""
+"""Validates the default values in CRD schemas."""
 
 from typing import Any
 
@@ -13,9 +13,7 @@ from kinds.custom.validate import validate
 
 
 def check(raw: Obj, path: Path) -> Errors:
-    """Errors in the defaults of an otherwise valid schema. A default for the whole object must have a kind, like any
-    object.
-    """
+    """Validates the defaults of an otherwise valid CRD schema. A default for the whole object must have a kind."""
     return _check({**raw, EMBEDDED: True}, path)
 
 

@@ -1,4 +1,4 @@
-"""CustomResourceDefinitions: what the server fills in, resets, warns of and shows."""
+"""CustomResourceDefinitions: defaulting, write strategy, warnings and table columns."""
 
 import copy
 from collections.abc import Iterator
@@ -29,6 +29,7 @@ def default(obj: Obj) -> None:
 
 
 def remember_stored_version(definition: Obj) -> None:
+    """Adds the CRD's storage version to `status.storedVersions`."""
     for version in definition.get("spec", {}).get("versions") or ():
         if version.get("storage"):
             status = definition["status"] = dict(definition.get("status") or {})
@@ -40,9 +41,9 @@ def remember_stored_version(definition: Obj) -> None:
 
 
 def without_empty_parts(definition: Obj) -> Obj:
-    """The definition without empty lists and maps in its schemas: only validation distinguishes them from absent ones.
+    """Returns the CRD without empty lists and maps in its schemas; the metadata is shared, not copied.
 
-    It has the same metadata, not a copy.
+    Only validation distinguishes empty values from absent ones.
     """
     if not _empty_parts(definition):
         return definition

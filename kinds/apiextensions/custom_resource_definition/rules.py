@@ -1,4 +1,4 @@
-"""Checks CEL rules in the schemas of definitions: types, accessible fields, and worst-case costs."""
+"""Validates the CEL rules in CRD schemas: types, accessible fields and estimated worst-case costs."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -27,10 +27,10 @@ _NO_TYPE = (
 
 
 def check(raw: Obj, path: Path, wrong: Sequence[str] = ()) -> Errors:
-    """Errors in the rules of a structural schema.
+    """Validates the `x-kubernetes-validations` rules of a structural schema.
 
-    `wrong` has the places of errors that were found before. Rules of the schemas around these places are not checked,
-    since they may refer to the faulty parts.
+    `wrong` lists the field paths of earlier errors. Rules of the schemas that enclose these paths are skipped, since
+    they may refer to the invalid parts.
     """
     checker = _Checker(wrong)
     checker.node(Schema(raw), path, _Place(), root=True)

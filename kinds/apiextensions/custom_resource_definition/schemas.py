@@ -33,7 +33,7 @@ _AT_ROOT_TEXT = (
 
 
 def validation(holder: Obj | None, status: bool, path: Path) -> Errors:
-    """`status` says whether the status subresource is served: fewer fields make sense at the root then."""
+    """Validates the `openAPIV3Schema` in `holder`. With the `status` subresource, the root allows fewer keywords."""
     schema = (holder or {}).get("openAPIV3Schema")
     if schema is None:
         return []
@@ -41,17 +41,17 @@ def validation(holder: Obj | None, status: bool, path: Path) -> Errors:
     found = [*_root(schema, path)] if status else []
     if schema.get("nullable"):
         found.append(forbidden(path.child("openAPIV3Schema.nullable"), "nullable cannot be true at the root"))
-    unread = unreadable(schema)
-    wrong = [] if unread else structural(schema, place) or [*_defaults(schema, place)]
-    refused = [*_schema(schema, place, _Context(), root=True)]
-    found += wrong + refused
-    if unread and not found:
-        found.append(invalid(place, "", unread))
-    return found if wrong or unread else [*found, *_expressions(schema, place, refused)]
+    unsupported = unreadable(schema)
+    structural_errors = [] if unsupported else structural(schema, place) or [*_defaults(schema, place)]
+    keyword_errors = [*_schema(schema, place, _Context(), root=True)]
+    found += structural_errors + keyword_errors
+    if unsupported and not found:
+        found.append(invalid(place, "", unsupported))
+    return found if structural_errors or unsupported else [*found, *_expressions(schema, place, keyword_errors)]
 
 
 def violations(versions: Iterable[Obj]) -> Errors:
-    """Why the schemas of a definition are not structural."""
+    """Yields the reasons why the schemas of a CRD's versions are not structural."""
     for place, version in Path("spec", "versions").items(versions):
         schema = (version.get("schema") or {}).get("openAPIV3Schema")
         if schema is not None and not unreadable(schema):
@@ -79,19 +79,19 @@ def _expressions(schema: Obj, path: Path, refused: list[FieldError]) -> Errors:
 def _root(schema: Obj, path: Path) -> Errors:
     """The first error at the root, in upstream's order of fields: some fields come before `type`."""
     # Empty texts and false do not count as set; an empty list, an empty map and 0 do.
-    said = {
+    present = {
         field for field, value in schema.items() if value or (value is not None and field not in _SAY_NOTHING_EMPTY)
     }
-    refused = said - set(_AT_ROOT)
+    disallowed = present - set(_AT_ROOT)
     kind = schema.get("type")
-    if kind and kind != "object" and not refused & _BEFORE_TYPE:
+    if kind and kind != "object" and not disallowed & _BEFORE_TYPE:
         detail = 'only "object" is allowed as the type at the root of the schema if the status subresource is enabled'
         return [invalid(path.child("openAPIV3Schema.type"), kind, detail)]
-    return [invalid(path.child("openAPIV3Schema"), schema, _AT_ROOT_TEXT)] if refused else []
+    return [invalid(path.child("openAPIV3Schema"), schema, _AT_ROOT_TEXT)] if disallowed else []
 
 
 def unreadable(schema: Obj) -> str:
-    """The error for a field that structural schemas cannot have, or "". Other checks refuse such schemas, too."""
+    """Returns the error for a keyword that structural schemas cannot have, or "". Other checks reject it, too."""
     for field in _UNREADABLE:
         if schema.get(field) is not None if field == "additionalItems" else schema.get(field):
             return f"OpenAPIV3Schema '{'schema' if field == '$schema' else field}' is not supported"
@@ -120,7 +120,7 @@ def has_defaults(schema: Obj) -> bool:
 
 
 def within(*schemas: Obj) -> Iterator[Obj]:
-    """These schemas, and all inside them at any depth."""
+    """Yields the given schemas and all schemas nested in them."""
     rest = list(schemas)
     while rest:
         yield (schema := rest.pop())

@@ -116,9 +116,9 @@ def _stored_versions(obj: Obj) -> Errors:
 
 
 def approval(obj: Obj) -> tuple[str, str]:
-    """Groups under k8s.io and kubernetes.io need an annotation with the project's approval.
+    """Evaluates the `api-approved.kubernetes.io` annotation, which groups under k8s.io and kubernetes.io need.
 
-    Returns reason and message of the condition about that; both are empty for other groups.
+    Returns the reason and message for the CRD's condition; both are empty for other groups.
     """
     if not f".{(obj.get('spec') or {}).get('group') or ''}".endswith((".k8s.io", ".kubernetes.io")):
         return "", ""
@@ -213,7 +213,7 @@ def _version(version: Obj, path: Path, shared: Obj | None) -> Errors:
 
 
 def _served(holder: Obj, field: str, status: bool, path: Path) -> Errors:
-    """What a version says of its objects, or the definition of those of all versions."""
+    """Validates the schema, subresources, columns and selectable fields of one version, or those shared by all."""
     yield from schemas.validation(holder.get(field), status, path.child(field))
     yield from _subresources(holder.get("subresources"), path.child("subresources"))
     for where, column in path.each(holder, "additionalPrinterColumns"):

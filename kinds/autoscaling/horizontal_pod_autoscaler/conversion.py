@@ -43,20 +43,20 @@ _ABSENT: dict[tuple[str, str], Any] = {
 
 
 def in_annotations(obj: Obj) -> list[str | None]:
-    """The parts of the spec that version 1 has there."""
+    """Returns the annotations in which autoscaling/v1 carries the metrics and behavior of the spec."""
     notes = (obj.get("metadata") or {}).get("annotations") or {}
     return [notes.get(METRICS), notes.get(_BEHAVIOR)]
 
 
 def keep_spec(obj: Obj, old: Obj, now: str) -> None:
-    """A write of the status may change annotations, but not these."""
+    """Restores the annotations that carry spec fields, which a status update must not change."""
     if in_annotations(obj) != in_annotations(old):
         for key in (METRICS, _BEHAVIOR):
             take(obj["metadata"].setdefault("annotations", {}), old["metadata"].get("annotations") or {}, key)
 
 
 def to_v1(obj: Obj) -> Obj:
-    """`autoscaling/v2` to `autoscaling/v1`."""
+    """Converts an HPA from `autoscaling/v2` to `autoscaling/v1`."""
     spec, status = obj.get("spec") or {}, obj.get("status") or {}
     metrics, current = spec.get("metrics") or [], status.get("currentMetrics") or []
     notes: dict[str, Any] = {}
@@ -84,7 +84,7 @@ def to_v1(obj: Obj) -> Obj:
 
 
 def to_v2(obj: Obj) -> Obj:
-    """`autoscaling/v1` to `autoscaling/v2`."""
+    """Converts an HPA from `autoscaling/v1` to `autoscaling/v2`."""
     spec = dict(obj.get("spec") or {})
     status = {"desiredReplicas": 0, "currentMetrics": None} | (obj.get("status") or {})
     if status.get("currentReplicas") == 0:

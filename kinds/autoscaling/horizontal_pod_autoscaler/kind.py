@@ -1,4 +1,4 @@
-"""HorizontalPodAutoscalers and Scales: what the server fills in, refuses and shows in tables."""
+"""HorizontalPodAutoscalers and Scales: defaulting, validation and table columns."""
 
 from apimachinery import Obj
 from apimachinery.fields import SPEC, Errors, Path, forbidden, invalid, required
@@ -64,7 +64,7 @@ def validate(obj: Obj, old: Obj) -> Errors:
     if "/" not in (target.get("apiVersion") or "") and target.get("kind") != "ReplicationController" and not known:
         place = SPEC.child("scaleTargetRef", "apiVersion")
         yield invalid(place, target.get("apiVersion") or "", "apiVersion must specify API group")
-    if not spec.keys() & {"metrics", "behavior"}:  # version 1, where both are judged as they will be stored
+    if not spec.keys() & {"metrics", "behavior"}:  # v1: validate both in their stored v2 form
         spec = conversion.to_v2(obj).get("spec") or {}
         found = _SPEC_RULES(spec, SPEC, conversion.to_v2(old).get("spec", NEW))
         yield from [one for one in found if one.path.startswith(("spec.metrics", "spec.behavior"))]

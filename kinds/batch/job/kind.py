@@ -1,4 +1,4 @@
-"""Jobs: what the server fills in, warns of and shows in tables, and the record that names all their rules."""
+"""Jobs: defaulting, warnings, table columns and the `Kind` declaration."""
 
 from apimachinery import Obj, timestamps
 from apimachinery.fields import Path, Warnings

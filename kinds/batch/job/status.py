@@ -1,4 +1,4 @@
-"""Rules of a Job's status: conditions that exclude each other, counters that never fall back."""
+"""Validates Job status updates: mutually exclusive conditions, timestamps, indexes and monotonic counters."""
 
 from apimachinery import Obj, timestamps
 from apimachinery.fields import OMITTED, STATUS, Errors, Path, duplicate, invalid, required
@@ -52,9 +52,9 @@ def _uncounted(now: _State) -> Errors:
 
 
 def _conditions(now: _State, was: _State) -> Errors:
-    for good, judged_always in (("Complete", False), ("SuccessCriteriaMet", True)):
+    for good, always_checked in (("Complete", False), ("SuccessCriteriaMet", True)):
         for bad in ("Failed", "FailureTarget"):
-            if {good, bad} <= now.true and (judged_always or _flipped(now, was, good, bad)):
+            if {good, bad} <= now.true and (always_checked or _flipped(now, was, good, bad)):
                 yield invalid(CONDITIONS, OMITTED, f"cannot set {good}=True and {bad}=true conditions")
     unannounced = "Failed" in now.true and "FailureTarget" not in now.true
     if unannounced and (

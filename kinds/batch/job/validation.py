@@ -1,4 +1,4 @@
-"""Rules of Jobs and CronJobs."""
+"""Validation of Jobs, and of the Job templates in CronJobs."""
 
 import copy
 from typing import Any
@@ -66,7 +66,7 @@ def _whole_spec(spec: Obj) -> Errors:
 
 
 def job_spec(spec: Obj, path: Path) -> Errors:
-    """The rules for a Job's spec, also in a CronJob's template."""
+    """Validates a JobSpec, in a Job or in a CronJob's template."""
     failure, success = spec.get("podFailurePolicy"), spec.get("successPolicy")
     if failure is not None:
         yield from _failure_policy(spec, failure, path.child("podFailurePolicy", "rules"))

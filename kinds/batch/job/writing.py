@@ -1,4 +1,4 @@
-"""What the server sets in Jobs when they are written."""
+"""The write strategy of Jobs: generated selectors and labels."""
 
 from apimachinery import Obj
 
@@ -24,6 +24,6 @@ def create(job: Obj, now: str) -> None:
 
 
 def label(job: Obj, is_new: bool) -> None:
-    """A Job without labels gets those of its pod template, also if only its status was sent."""
+    """Copies the pod template's labels to a Job without labels, also on status updates."""
     if not job["metadata"].get("labels") and (labels := job["spec"]["template"].get("metadata", {}).get("labels")):
         job["metadata"]["labels"] = dict(labels)

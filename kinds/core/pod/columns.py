@@ -40,24 +40,24 @@ def row(pod: Obj, now: float) -> list[Any]:
     reason = status.get("reason") or status.get("phase") or ""
     if condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
-    tally, of_sidecars = _Tally(), _Tally()
-    init_reason = _init_state(spec, status, sidecars, tally, of_sidecars)
+    counts, sidecar_counts = _Tally(), _Tally()
+    init_reason = _init_state(spec, status, sidecars, counts, sidecar_counts)
     reason = init_reason or reason
     if init_reason is None or is_true(pod, "Initialized"):
-        tally.restarts, tally.last_restart = of_sidecars.restarts, of_sidecars.last_restart
-        reason = _running_state(pod, reason, tally)
+        counts.restarts, counts.last_restart = sidecar_counts.restarts, sidecar_counts.last_restart
+        reason = _running_state(pod, reason, counts)
     if meta.get("deletionTimestamp"):
         if status.get("reason") == "NodeLost":
             reason = "Unknown"
         elif status.get("phase") not in {"Succeeded", "Failed"}:
             reason = "Terminating"
-    restarts = str(tally.restarts)
-    if tally.restarts and tally.last_restart:
-        restarts = f"{tally.restarts} ({ages.human(now - tally.last_restart)} ago)"
+    restarts = str(counts.restarts)
+    if counts.restarts and counts.last_restart:
+        restarts = f"{counts.restarts} ({ages.human(now - counts.last_restart)} ago)"
     addresses, gates = status.get("podIPs") or (), spec.get("readinessGates") or ()
     passed = sum(is_true(pod, gate.get("conditionType") or "") for gate in gates)
     return [
-        f"{tally.ready}/{total}",
+        f"{counts.ready}/{total}",
         reason,
         restarts,
         (addresses[0].get("ip") if addresses else "") or NONE,
@@ -67,22 +67,22 @@ def row(pod: Obj, now: float) -> list[Any]:
     ]
 
 
-def _init_state(spec: Obj, status: Obj, sidecars: set[Any], tally: _Tally, of_sidecars: _Tally) -> str | None:
+def _init_state(spec: Obj, status: Obj, sidecars: set[Any], counts: _Tally, sidecar_counts: _Tally) -> str | None:
     """The state of the first unfinished init container, None if there is none."""
     for index, one in enumerate(status.get("initContainerStatuses") or ()):
-        tally.add(one)
+        counts.add(one)
         sidecar = one.get("name") in sidecars
         if sidecar:
-            of_sidecars.add(one)
+            sidecar_counts.add(one)
         state = one.get("state") or {}
-        ended, waiting = state.get("terminated"), state.get("waiting") or {}
-        if ended is not None and not ended.get("exitCode"):
+        terminated, waiting = state.get("terminated"), state.get("waiting") or {}
+        if terminated is not None and not terminated.get("exitCode"):
             continue
         if sidecar and one.get("started"):
-            tally.ready += 1 if one.get("ready") else 0
+            counts.ready += 1 if one.get("ready") else 0
             continue
-        if ended is not None:
-            return "Init:" + _ending(ended)
+        if terminated is not None:
+            return "Init:" + _ending(terminated)
         if waiting.get("reason") and waiting["reason"] != "PodInitializing":
             return f"Init:{waiting['reason']}"
         return f"Init:{index}/{len(spec.get('initContainers') or ())}"
@@ -97,22 +97,22 @@ def _ending(ended: Obj) -> str:
     return f"ExitCode:{ended.get('exitCode') or 0}"
 
 
-def _running_state(pod: Obj, reason: str, tally: _Tally) -> str:
+def _running_state(pod: Obj, reason: str, counts: _Tally) -> str:
     running = False
     error = ""
     for one in reversed((pod.get("status") or {}).get("containerStatuses") or ()):
-        tally.add(one)
+        counts.add(one)
         state = one.get("state") or {}
-        ended, waiting = state.get("terminated"), state.get("waiting") or {}
+        terminated, waiting = state.get("terminated"), state.get("waiting") or {}
         if waiting.get("reason"):
             reason = waiting["reason"]
-        elif ended is not None:
-            reason = _ending(ended)
-            if ended.get("exitCode"):
+        elif terminated is not None:
+            reason = _ending(terminated)
+            if terminated.get("exitCode"):
                 error = reason
         elif one.get("ready") and state.get("running") is not None:
             running = True
-            tally.ready += 1
+            counts.ready += 1
     if reason == "Completed":
         if running and is_true(pod, "Ready"):
             return "Running"

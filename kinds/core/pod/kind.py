@@ -1,4 +1,4 @@
-"""Pods: the fields by which they are selected, their warnings, and the record that names all their rules."""
+"""Pods: field selectors, warnings and the `Kind` declaration."""
 
 from msgspec import Struct
 
@@ -58,7 +58,7 @@ def _read(pod: Pod) -> dict[str, str]:
 
 SELECTABLE = Selectable(Pod, _read, aliases={"spec.host": "spec.nodeName"})
 
-#: Series of equal pods whose specs cause no warnings.
+#: Caches the pod specs that cause no warnings.
 _silent: Remembered[bool] = Remembered()
 
 

@@ -18,7 +18,7 @@ _CLAIM_FORMS = "'claim:<claimName>/<request>' or 'claim:<claimName>' if request 
 
 
 def container_statuses(status: Obj, spec: Obj) -> Errors:
-    """Rules that hold for the new status alone."""
+    """Validates container statuses against the pod spec, independently of the old status."""
     windows = (spec.get("os") or {}).get("name") == "windows"
     for field, source in LISTS.items():
         containers = {one.get("name"): one for one in reversed(spec.get(source) or ())}
@@ -49,7 +49,7 @@ def health(device: Obj, path: Path) -> Errors:
 
 
 def extended_claim(claim: Obj, spec: Obj) -> Errors:
-    """`extendedResourceClaimStatus`: which request of the claim provides which resource of a container."""
+    """Validates `extendedResourceClaimStatus`, which maps containers' extended resources to ResourceClaim requests."""
     containers: Mapping[str, Obj] = {
         one.get("name") or "": one for field in ("initContainers", "containers") for one in spec.get(field) or ()
     }

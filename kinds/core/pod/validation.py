@@ -46,7 +46,7 @@ def _whole_with_meta(pod: Obj) -> Errors:
 
 
 def annotation_changes(new: Obj, old: Obj) -> Errors:
-    """Errors for changes of annotations that must not change, and for invalid values of the others."""
+    """Validates a pod's annotations on update: mirror pod and AppArmor annotations are immutable."""
     table, before = new["metadata"].get("annotations") or {}, old["metadata"].get("annotations") or {}
     for key in {**before, **table}:
         word = "mirror pod annotation" if key == MIRROR else "AppArmor annotations"
@@ -183,7 +183,7 @@ def ephemeral_containers_update(pod: Obj, old: Obj) -> Errors:
 
 
 def resize_update(pod: Obj, old: Obj) -> Errors:
-    """Only CPU and memory may change, and neither may be removed; the pod's QoS class must stay the same."""
+    """Validates an in-place resize: only CPU and memory may change, neither may be removed, and the QoS class stays."""
     found = [*_whole_with_meta(pod)]
     spec, before = pod.get("spec") or {}, old.get("spec") or {}
     if MIRROR in (old["metadata"].get("annotations") or {}):

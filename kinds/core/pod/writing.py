@@ -1,4 +1,4 @@
-"""What the server writes into pods, and which fields each of their subresources may change."""
+"""The write strategy of Pods: server-set fields, and which fields each subresource may change."""
 
 from typing import Any
 
@@ -15,7 +15,7 @@ ANNOTATIONS = Path("metadata").child("annotations")
 
 
 def create(pod: Obj, now: str) -> list[str]:
-    """A new pod is always Pending; labels named by matchLabelKeys are added to the selectors."""
+    """Prepares a new pod: sets the Pending status and merges matchLabelKeys into selectors. Returns warnings."""
     warnings = _confine(pod)
     spec = pod.setdefault("spec", {})
     mirror_service_account(spec)
@@ -64,7 +64,7 @@ def _confine(pod: Obj) -> list[str]:
 
 
 def app_armor_profile(annotation: str) -> Obj | None:
-    """The equivalent field; None if the annotation contains no valid profile."""
+    """Converts an AppArmor annotation value to an `appArmorProfile`; returns None if it is invalid."""
     kinds = {"unconfined": "Unconfined", "runtime/default": "RuntimeDefault"}
     if annotation in kinds:
         return {"type": kinds[annotation]}
@@ -104,7 +104,7 @@ def status_update(pod: Obj, old: Obj, now: str) -> None:
 
 
 def ephemeral_containers_update(pod: Obj, old: Obj, now: str) -> None:
-    """Only `spec.ephemeralContainers` may change through this subresource."""
+    """Prepares a write to the ephemeralcontainers subresource: only `spec.ephemeralContainers` may change."""
     _keep_all_but_spec(pod, old)
     given, pod["spec"] = pod.get("spec") or {}, dict(old.get("spec") or {})
     take(pod["spec"], given, "ephemeralContainers")

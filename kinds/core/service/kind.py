@@ -1,4 +1,4 @@
-"""Services: what the server fills in, warns of and shows in tables, and the record that names all their rules."""
+"""Services: defaulting, warnings, table columns and the `Kind` declaration."""
 
 from apimachinery import Obj, names
 from apimachinery.fields import SPEC, Warnings

@@ -38,7 +38,7 @@ def update(service: Obj, old: Obj) -> Errors:
 
 
 def create(service: Obj, old: Obj | None = None) -> Errors:
-    """Also for updates: addresses and ranges of the stored Service are not judged again."""
+    """Validates a new or updated Service. IPs and source ranges that `old` already has are not revalidated."""
     old = old or {}
     spec, before = service.get("spec") or {}, old.get("spec") or {}
     table = (service.get("metadata") or {}).get("annotations") or {}

@@ -40,7 +40,9 @@ def _keep_allocated(service: Obj, old: Obj) -> None:
 
 
 def update(service: Obj, old: Obj, now: str) -> None:
-    """Keeps what was allocated. Removes what the new type does not use, unless the same request changes it."""
+    """Prepares a Service update: keeps allocated IPs and ports, and drops unchanged fields that the new type does not
+    use.
+    """
     _keep_allocated(service, old)  # first, so that what an old client leaves out counts as unchanged
     spec, before = service["spec"], old.get("spec") or {}
     unused: list[str] = []
@@ -65,8 +67,9 @@ def update(service: Obj, old: Obj, now: str) -> None:
 
 
 def shown(service: Obj) -> Obj:
-    """The Service as clients read it. A name for something outside hides its policy for traffic inside the cluster,
-    which counts again when the Service gets another type.
+    """Returns the Service as clients read it: ExternalName hides `internalTrafficPolicy`.
+
+    The stored value applies again when the type changes.
     """
     spec = service.get("spec") or {}
     if spec.get("type") != "ExternalName" or "internalTrafficPolicy" not in spec:
@@ -87,13 +90,13 @@ def has_node_ports(spec: Obj) -> bool:
 
 
 def needs_node_ports(spec: Obj) -> bool:
-    """Whether ports for which the client names no node port get one."""
+    """Returns whether node ports are allocated automatically for this Service."""
     kind = _type(spec)
     return kind == "NodePort" or (kind == "LoadBalancer" and spec.get("allocateLoadBalancerNodePorts") is not False)
 
 
 def node_ports(spec: Obj) -> set[int]:
-    """Those that `spec.ports` names."""
+    """Returns the node ports that are set in `spec.ports`."""
     return {port["nodePort"] for port in spec.get("ports") or () if port.get("nodePort")}
 
 

@@ -1,1 +1,1 @@
-"""CEL rules in the schemas of custom kinds: compiles them, estimates their costs, and applies them to objects."""
+"""CEL validation rules of CRDs: compilation, cost estimation and evaluation."""

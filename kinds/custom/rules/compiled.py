@@ -25,11 +25,11 @@ _UNQUOTED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "
 
 
 class Stop(Exception):
-    """No further rule of the object must be evaluated."""
+    """Aborts the evaluation of an object's remaining CEL rules after a cost limit was exceeded."""
 
 
 class CompiledRule:
-    """One rule. `error` and `message_error` say why an expression is invalid; costs are those of the worst case."""
+    """A compiled CEL validation rule with its worst-case costs; `error` and `message_error` hold compile errors."""
 
     def __init__(self, raw: Obj, schema: Schema, node: "RuleNode") -> None:
         self.raw = raw
@@ -88,7 +88,7 @@ def uses(tree: CelNode, name: str) -> bool:
 
 
 class RuleNode:
-    """The rules of one node of a schema."""
+    """The compiled CEL validation rules of one schema node."""
 
     def __init__(self, schema: Schema, *, root: bool) -> None:
         self.schema = schema
@@ -111,10 +111,10 @@ class RuleNode:
         return given if self._convert is None or given is None else self._convert(given)
 
     def run(self, value: Any, old: Any, path: Path, budget: Budget, *, unchanged: bool) -> Iterator[FieldError]:
-        """The errors for one value; `old` is None if there is no old value.
+        """Evaluates the rules for one value and yields errors; `old` is None without an old value.
 
-        An unchanged value may break all but transition rules: these errors are `tolerated`. Raises Stop after the last
-        error if no further rule must run.
+        For an unchanged value, errors of all but transition rules are `tolerated` (ratcheting). Raises `Stop` after the
+        last error if no further rule may run.
         """
         kind = self.schema.types[0] if self.schema.types else ""
         if budget.remaining <= 0:

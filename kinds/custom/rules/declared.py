@@ -34,7 +34,7 @@ _NAMES = {escaped: text for text, escaped in _ESCAPES.items()} | {f"__{word}__":
 
 
 def escape(name: str) -> str | None:
-    """A field's name in expressions; None if it cannot be used there."""
+    """Escapes a field name for use in CEL; returns None if that is impossible."""
     if name in RESERVED:
         return f"__{name}__"
     if _UNESCAPABLE.search(name):
@@ -43,7 +43,7 @@ def escape(name: str) -> str | None:
 
 
 def unescape(name: str) -> str:
-    """The field of which this is the name in expressions."""
+    """Returns the JSON field name for an escaped CEL name."""
     return _ESCAPED.sub(lambda match: _NAMES.get(match[0], match[0]), name)
 
 
@@ -56,8 +56,9 @@ def spellings(name: str) -> tuple[str, ...]:
 
 
 class Declared:
-    """One node of a schema as a type. `most` is the maximum number of elements or characters, 0 for scalars; `least` is
-    the minimum size in JSON, in bytes.
+    """The CEL type of a schema node, with size bounds for cost estimation.
+
+    `most` is the maximum number of elements or characters (0 for scalars); `least` is the minimum JSON size in bytes.
     """
 
     __slots__ = ("element", "fields", "least", "most", "type")
@@ -80,7 +81,7 @@ class Declared:
 
 
 def declare(schema: Schema, *, root: bool = False) -> Declared | None:
-    """None for values that expressions cannot use. `root` adds the fields that every object has."""
+    """Returns the CEL type of a schema, or None if CEL cannot use it. `root` adds apiVersion, kind and metadata."""
     if len(schema.types) == 2:
         most = schema.max_length * 4 if schema.max_length is not None else MAX_REQUEST - 2
         return Declared(types.DYN, max(0, most), 1)

@@ -1,7 +1,7 @@
-"""Estimates the worst-case cost of an expression from the sizes in its schema, step by step as upstream does.
+"""Estimates the worst-case cost of a CEL expression from the size limits in its schema, exactly like upstream.
 
-Definitions with too expensive rules are refused, so the numbers are part of the API. Sizes and costs that exceed 64
-bits become `UNBOUNDED`.
+CRDs with too expensive rules are rejected, so the numbers are part of the API. Sizes and costs that exceed 64 bits
+become `UNBOUNDED`.
 """
 
 import math
@@ -122,7 +122,7 @@ class _Coster:
             self._scopes.pop()
             return total
         self._scopes += [{node.accu: accu}, self._loop_variables(node)]
-        turn = plus(self.cost(node.condition), self.cost(node.step))
+        iteration = plus(self.cost(node.condition), self.cost(node.step))
         grown = self._entries_of(node.step)
         self._scopes.pop()
         result = self.cost(node.result)
@@ -134,7 +134,7 @@ class _Coster:
             self._sizes[node] = count
             if grown is not None:
                 self._entries[node] = grown
-        return plus(start, result, times(count, turn))
+        return plus(start, result, times(count, iteration))
 
     def _loop_variables(self, node: Comprehension) -> dict[str, _Variable]:
         entries, path = self._entries_of(node.over), self._path(node.over)
@@ -188,10 +188,10 @@ class _Coster:
             return self._addition(node, overload, costs)
         sizes = [self._size_or_all(arg) for arg in node.args]
         whole = [self._size_or_all(node.target)] if node.target is not None else []
-        reckon: Callable[..., tuple[int, int | None]] | None = CALLS.get(overload.id) or CALLS.get(function)
-        if reckon is None:
+        estimator: Callable[..., tuple[int, int | None]] | None = CALLS.get(overload.id) or CALLS.get(function)
+        if estimator is None:
             return plus(1, *costs), None
-        cost, size = reckon(Asked(self, node, overload), [*whole, *sizes])
+        cost, size = estimator(Asked(self, node, overload), [*whole, *sizes])
         return plus(cost, *costs), size
 
     def _addition(self, node: Call, overload: Overload, costs: list[int]) -> tuple[int, int | None]:

@@ -1,4 +1,4 @@
-"""The CSI volume that a pod needs, and the calls of its driver on this node, through its socket."""
+"""CSI volume sources, and the client for a CSI driver's Node service."""
 
 import hashlib
 from collections.abc import Mapping
@@ -56,7 +56,7 @@ class CsiSource:
 
 
 def of_volume(name: str, spec: Obj, read_only: bool) -> CsiSource:
-    """`spec`: of a PersistentVolume with a `csi` source."""
+    """Builds a CsiSource from the spec of a PersistentVolume with a `csi` source."""
     source = spec["csi"]
     return CsiSource(
         driver=source["driver"],
@@ -88,7 +88,7 @@ def _secret(reference: Obj | None) -> SecretName | None:
 
 
 class CallError(VolumeError):
-    """A driver's refusal, in its own words."""
+    """A CSI call failed. Carries the driver's message and gRPC code."""
 
     def __init__(self, words: str, code: Code) -> None:
         super().__init__(words)
@@ -96,7 +96,7 @@ class CallError(VolumeError):
 
     @property
     def is_final(self) -> bool:
-        """Whether the driver has done nothing, and does nothing more."""
+        """Whether the operation has definitely failed, rather than possibly finished or still running."""
         return self.code not in _UNCERTAIN
 
 
@@ -107,7 +107,7 @@ class Driver:
         self._capabilities: frozenset[int] | None = None
 
     async def call(self, method: str, request: Any, timeout: float = 0.0) -> Any:
-        """Raises CallError."""
+        """Calls a method of the CSI Node service. Raises `CallError`."""
         try:
             return await self._channel.unary(_NODE, method, request, timeout=timeout or TIMEOUT)
         except RpcError as error:
@@ -117,25 +117,25 @@ class Driver:
         return await self.call("NodeGetInfo", csi.Empty())
 
     async def can(self, capability: int) -> bool:
-        """`capability`: one of CAN."""
+        """Returns whether the driver has a NodeServiceCapability, a value of `CAN`."""
         if self._capabilities is None:
-            answer = await self.call("NodeGetCapabilities", csi.Empty())
-            self._capabilities = frozenset(one.rpc.type for one in answer.capabilities)
+            response = await self.call("NodeGetCapabilities", csi.Empty())
+            self._capabilities = frozenset(one.rpc.type for one in response.capabilities)
         return capability in self._capabilities
 
     async def capability(self, source: CsiSource, group: int | None) -> csi.VolumeCapability:
-        """How a pod with this fsGroup is to use the volume, in the driver's terms."""
+        """Builds the CSI VolumeCapability for a volume and a pod's fsGroup."""
         finer = await self.can(CAN.SINGLE_NODE_MULTI_WRITER)
         mode = _MODES.get(next(iter(source.access_modes), "ReadWriteOnce"), (_Mode.UNKNOWN,) * 2)[finer]
-        made = csi.VolumeCapability(access_mode=_Mode(mode=mode))
+        result = csi.VolumeCapability(access_mode=_Mode(mode=mode))
         if source.is_block:
-            made.block.SetInParent()
-            return made
-        made.mount.fs_type = source.fs_type
-        made.mount.mount_flags.extend(source.mount_options)
+            result.block.SetInParent()
+            return result
+        result.mount.fs_type = source.fs_type
+        result.mount.mount_flags.extend(source.mount_options)
         if group is not None and await self.can(CAN.VOLUME_MOUNT_GROUP):
-            made.mount.volume_mount_group = str(group)
-        return made
+            result.mount.volume_mount_group = str(group)
+        return result
 
     async def close(self) -> None:
         await self._channel.close()

@@ -1,6 +1,6 @@
 """Mounts volumes of CSI drivers for pods, and unmounts them.
 
-A volume is *staged* once on the node and *published* to each pod (drivers may do without staging). A record beside the
+A volume is *staged* once on the node and *published* to each pod (drivers may do without staging). A record next to the
 pod's volume is written before the first call to the driver, and removed when everything is undone. So after a crash the
 same calls are repeated, which drivers must allow, and nothing stays half-mounted.
 """
@@ -41,6 +41,8 @@ POD_INFO = "csi.storage.k8s.io/"
 
 
 class CsiVolumes:
+    """Stages, publishes and unpublishes CSI volumes, and tracks the Node's volumesInUse."""
+
     def __init__(
         self, root: Path, node: str, api: Api, drivers: Finder, mounts: Mounts, clock: Clock, notify: Callable[[], None]
     ) -> None:
@@ -49,11 +51,11 @@ class CsiVolumes:
         self._drivers, self._mounts, self._clock = drivers, mounts, clock
         #: Volumes that drivers have published for this kubelet, and when they must be called again to update them.
         self._again: dict[Path, float] = {}
-        #: By the folder of each pod's volume.
+        #: By the directory of each pod's volume.
         self._records = records.of_pods(root)
-        #: Volumes of which nothing is mounted, because their drivers have refused it.
+        #: Volumes of which nothing is mounted, because their drivers have rejected it.
         self._refused: set[Path] = set()
-        #: Volumes of which something is or was mounted, also by an earlier kubelet, whatever drivers refuse later.
+        #: Volumes of which something is or was mounted, also by an earlier kubelet, whatever drivers reject later.
         points = set(mounts.mount_points(root))
         self._begun = {at for at, one in self._records.items() if not points.isdisjoint((one.target, one.staging))}
         #: Since when pods' volumes wait because their driver cannot attach more to this node.
@@ -67,7 +69,10 @@ class CsiVolumes:
         self._news = asyncio.Event()
 
     async def bring(self, pod: Pod, source: CsiSource) -> tuple[str, bool]:
-        """The volume's path, and whether the kubelet must apply fsGroup. Raises VolumeError and StatusError."""
+        """Stages and publishes a CSI volume for a pod.
+
+        Returns its path and whether the kubelet must apply fsGroup. Raises VolumeError or StatusError.
+        """
         driver = self._drivers.find(source.driver)
         about = await self._about(source)
         home = self._root / "pods" / pod.uid / "volumes" / FOLDER / source.name.replace("/", "~")
@@ -92,7 +97,7 @@ class CsiVolumes:
         return record.target, ours
 
     async def _wait_for_room(self, source: CsiSource, home: Path, error: NodeIsFull) -> None:
-        """Raises AttachLimitReached if that has taken too long."""
+        """Raises `AttachLimitReached` if that has taken too long."""
         now = self._clock.monotonic()
         if now - self._full.setdefault(home, now) >= ATTACH_PATIENCE:
             del self._full[home]
@@ -138,7 +143,7 @@ class CsiVolumes:
                 f"{POD_INFO}serviceAccount.name": pod.spec.serviceAccountName,
                 f"{POD_INFO}ephemeral": str(source.is_ephemeral).lower(),
             }
-        # Tokens of the pod's account for the audiences that the driver asks for, as one JSON text.
+        # Tokens of the pod's account for the audiences that the driver requests, as one JSON text.
         granted: dict[str, Obj] = {}
         for wanted in about.get("tokenRequests") or ():
             audience = wanted.get("audience") or ""
@@ -163,8 +168,8 @@ class CsiVolumes:
         return record
 
     async def _begin(self, home: Path, driver: Driver, method: str, request: Any) -> None:
-        """The first call for a volume. If the driver refuses it for good, and no call has succeeded before, nothing
-        must be undone: a driver that does not know the volume would refuse that, too.
+        """The first call for a volume. If the driver rejects it for good, and no call has succeeded before, nothing
+        must be undone: a driver that does not know the volume would reject that, too.
         """
         self._refused.discard(home)
         try:
@@ -204,7 +209,7 @@ class CsiVolumes:
             self._notify()
 
     def renew_at(self, uid: str) -> float:
-        """When `bring` is to be called again for a pod's volumes."""
+        """Returns when a pod's volumes must be republished; infinity if never."""
         pod = self._root / "pods" / uid
         return min((at for home, at in self._again.items() if home.is_relative_to(pod)), default=math.inf)
 
@@ -212,12 +217,12 @@ class CsiVolumes:
         return self.renew_at(uid) <= self._clock.now()
 
     def in_use(self) -> list[str]:
-        """The attached volumes that must not be detached now, by their names in the Node's status."""
+        """Returns the attached volumes that must not be detached now, by their names in the Node's status."""
         known = (*self._records.values(), *self.unstager.left.values())
         return sorted({record.unique_name for record in known if record.attached})
 
     def reported(self, names: Sequence[str]) -> None:
-        """To be called when the Node's status lists these as in use."""
+        """Records that the Node's status.volumesInUse now lists these volumes."""
         self._reported = frozenset(names)
         self._news.set()
 
@@ -233,17 +238,17 @@ class CsiVolumes:
             await wait_at_most(until - self._clock.monotonic(), self._news, self._clock)
 
     def writable(self) -> list[tuple[str, DriverRecord]]:
-        """PersistentVolumes into which pods write, by name, once each."""
+        """Returns (PersistentVolume name, record) once for each volume that is mounted read-write."""
         records = [(home, self._records[home]) for home in self._again]
         found = {home.name: one for home, one in records if not one.ephemeral and not one.read_only}
         return sorted(found.items())
 
     def published(self, target: str) -> DriverRecord | None:
-        """What a driver has mounted at this path."""
+        """Returns the record of the volume published at a path, or None."""
         return next((record for record in self._records.values() if record.target == target), None)
 
     def driver(self, record: DriverRecord) -> Driver:
-        """Raises VolumeError."""
+        """Returns the client for a record's CSI driver. Raises VolumeError if it is not registered."""
         return self._drivers.find(record.driverName)
 
     def _places(self, pod: Pod, source: CsiSource, home: Path) -> tuple[Path, Path]:
@@ -277,7 +282,7 @@ class CsiVolumes:
         return about
 
     async def _attachment(self, source: CsiSource) -> Mapping[str, str]:
-        """The data that attaching has returned for the driver. Raises NotAttachedYet until then."""
+        """The data that attaching has returned for the driver. Raises `NotAttachedYet` until then."""
         name = CsiVolume(source.driver, source.handle).attachment(self._node)
         try:
             found = await self._api.get(f"/apis/storage.k8s.io/v1/volumeattachments/{name}")
@@ -294,7 +299,7 @@ class CsiVolumes:
         return status.get("attachmentMetadata") or {}
 
     async def secret(self, name: SecretName | None) -> dict[str, str]:
-        """Its values, for a driver. Raises StatusError."""
+        """Fetches a Secret's decoded data for a CSI call. Raises StatusError."""
         if name is None:
             return {}
         found = await self._api.get(f"/api/v1/namespaces/{name[0]}/secrets/{name[1]}")

@@ -1,4 +1,4 @@
-"""What the kubelet notes on disk about volumes of CSI drivers, before it calls the driver; and unstages unused ones."""
+"""On-disk records of CSI volumes, written before the driver is called; and unstaging of unused volumes."""
 
 import asyncio
 import contextlib
@@ -26,7 +26,7 @@ NAME = "vol_data.json"
 
 
 class DriverRecord(msgspec.Struct, frozen=True):
-    """What a driver was asked for, for one pod."""
+    """The persisted record (vol_data.json) of one CSI volume of one pod."""
 
     driverName: str
     volumeHandle: str
@@ -48,13 +48,16 @@ class Finder(Protocol):
 
 
 def of_pods(root: Path) -> dict[Path, DriverRecord]:
-    """By the folder of each pod's volume."""
+    """Loads the CSI volume records of all pods, keyed by volume directory."""
     files = (root / "pods").glob(f"*/volumes/{FOLDER}/*/{NAME}")
     return {file.parent: record for file, record in _whole(files)}
 
 
 def without_pods(root: Path, used: Mapping[Path, DriverRecord]) -> dict[str, DriverRecord]:
-    """By the path where they are staged. A pod's record counts more than a note: it is removed last."""
+    """Loads the records of staged volumes that no pod uses, keyed by staging path.
+
+    A pod's record takes precedence over a staging record, since it is removed last.
+    """
     plugins = root / "plugins/kubernetes.io/csi"
     files = (*plugins.glob("*/*/globalmount.json"), *plugins.glob("volumeDevices/staging/*.json"))
     staged = {record.staging for record in used.values()}
@@ -97,11 +100,11 @@ def forget_staged(record: DriverRecord) -> None:
     remove_empty(Path(record.staging).parent)
 
 
-def remove_empty(*folders: Path) -> None:
-    """Drivers have to remove what they were given; not all do."""
-    for folder in folders:
+def remove_empty(*directories: Path) -> None:
+    """Removes directories if they are empty. CSI drivers should do this, but not all do."""
+    for directory in directories:
         with contextlib.suppress(OSError):
-            folder.rmdir()
+            directory.rmdir()
 
 
 #: Seconds between attempts, doubled after each.
@@ -109,9 +112,10 @@ FIRST_PAUSE, LONGEST_PAUSE = 2.0, 122.0
 
 
 class Unstager:
-    """A pod ends when its volumes are unpublished. If a driver cannot unstage one of them, that is tried again until it
-    works, or until another pod wants the volume. Until then the Node's status lists it as in use, so that no other node
-    gets it.
+    """Unstages CSI volumes in the background, so that pod termination only waits for unpublishing.
+
+    A failure is retried until it succeeds or another pod needs the volume. Meanwhile the Node's status lists it as in
+    use, so that no other node gets it.
     """
 
     def __init__(
@@ -141,20 +145,22 @@ class Unstager:
             pause = min(2 * pause, LONGEST_PAUSE)
 
     async def leave(self, record: DriverRecord) -> None:
-        """Notes a volume that was unpublished from its last pod. The caller holds the volume's lock."""
+        """Queues a volume for unstaging after its last pod has unpublished it. The caller holds the volume's lock."""
         await asyncio.to_thread(note_staged, record)
         self.left[record.staging] = record
         self._news.set()
 
     async def take_over(self, staging: str) -> bool:
-        """For a new pod, which has a record of its own by now. Returns whether the volume may still be staged."""
+        """Cancels unstaging for a new pod, whose record already exists. Returns whether the volume may
+        still be staged.
+        """
         record = self.left.pop(staging, None)
         if record is not None:
             await asyncio.to_thread(drop_note, record)
         return record is not None
 
     async def unstage(self, staging: str) -> None:
-        """Does nothing if another pod has taken the volume over, and only logs what the driver refuses."""
+        """Calls NodeUnstageVolume unless another pod has taken the volume over. Driver errors are only logged."""
         record = self.left.get(staging)
         if record is None:
             return
@@ -175,8 +181,10 @@ class Unstager:
 
 
 async def undo(driver: Driver, method: str, request: Any, path: str, mounts: Mounts) -> None:
-    """Unmounts the path itself if the driver does not know the volume any more: it was deleted while it was mounted,
-    as happens when somebody deletes a pod without waiting for its end. Raises CallError and OSError.
+    """Calls NodeUnpublishVolume or NodeUnstageVolume. Raises `CallError` or OSError.
+
+    On NOT_FOUND, unmounts the path itself: the volume was deleted while mounted, as happens after a forced pod
+    deletion.
     """
     try:
         await driver.call(method, request)

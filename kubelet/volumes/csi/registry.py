@@ -45,7 +45,10 @@ class NodeInfo:
             await self._csi_node()
 
     async def install(self, driver: str, info: csi.NodeGetInfoResponse) -> None:
-        """Raises ValueError if the driver contradicts the known data of the node, and StatusError."""
+        """Publishes a driver's node ID, topology and volume limit in the CSINode and the Node.
+
+        Raises ValueError if they conflict with the node's existing data, or StatusError.
+        """
         if not info.node_id:
             raise ValueError("error adding CSI driver node info: driverNodeID must not be empty")
         segments = dict(info.accessible_topology.segments)
@@ -57,20 +60,20 @@ class NodeInfo:
             await self._write(driver, _without_nulls(entry))
 
     async def remove(self, driver: str) -> None:
-        """Raises StatusError."""
+        """Removes a driver from the CSINode and the Node's annotation. Raises StatusError."""
         async with self._writing:
             await self._write(driver, None)
             await self._label(driver, None, {})
 
     async def _label(self, driver: str, node_id: str | None, segments: Mapping[str, str]) -> None:
         node = await self._api.get(node_path(self._node))
-        labels, notes = (node["metadata"].get(key) or {} for key in ("labels", "annotations"))
+        labels, annotations = (node["metadata"].get(key) or {} for key in ("labels", "annotations"))
         for key, value in segments.items():
             if labels.get(key, value) != value:
-                told, known = f'"{key}":"{value}"', f'"{key}":"{labels[key]}"'
-                text = f"detected topology value collision: driver reported {told} but existing label is {known}"
+                reported, known = f'"{key}":"{value}"', f'"{key}":"{labels[key]}"'
+                text = f"detected topology value collision: driver reported {reported} but existing label is {known}"
                 raise ValueError(text)
-        ids = json.loads(notes.get(NODE_IDS) or "{}")
+        ids = json.loads(annotations.get(NODE_IDS) or "{}")
         wanted = {name: one for name, one in ids.items() if name != driver}
         if node_id is not None:
             wanted[driver] = node_id
@@ -125,6 +128,8 @@ TIMEOUT = 10.0
 
 
 class Drivers:
+    """Registers the CSI drivers, DRA drivers and device plugins whose sockets are in `plugins_registry`."""
+
     def __init__(
         self,
         root: Path,
@@ -138,7 +143,7 @@ class Drivers:
         self._devices, self._plugins = devices, plugins
         self.folder = root / "plugins_registry"
         self._info, self._clock, self._notify = info, clock, notify
-        #: Each socket has its own task, so that a plugin that does not answer holds up no other.
+        #: Each socket has its own task, so that a plugin that does not respond holds up no other.
         self._meetings: dict[Socket, asyncio.Task[None]] = {}
         #: CSI drivers that may be in the CSINode, and those that are registered.
         self._published: dict[Socket, str] = {}
@@ -146,7 +151,7 @@ class Drivers:
         self._wake = asyncio.Event()
 
     def find(self, name: str) -> Driver:
-        """Raises VolumeError."""
+        """Returns a registered CSI driver by name. Raises VolumeError."""
         for driver in self._by_socket.values():
             if driver.name == name:
                 return driver
@@ -156,14 +161,14 @@ class Drivers:
         return {driver.name for driver in self._by_socket.values()}
 
     async def ask_again(self, name: str) -> None:
-        """Publishes what the driver now says about this node. Only logs why that is not possible."""
+        """Calls NodeGetInfo again and updates the CSINode. Errors are only logged."""
         try:
             await self._info.install(name, await self.find(name).node())
         except failures(VolumeError, ValueError) as error:
             log.warning("cannot find out how many volumes of %s this node can have: %s", name, error)
 
     async def run(self) -> None:
-        """For ever. Sleeps while no socket comes or goes."""
+        """Watches the registration directory for sockets until cancelled."""
         await asyncio.to_thread(self.folder.mkdir, mode=0o750, parents=True, exist_ok=True)
         with watched(self.folder, self._wake.set):
             prepared = False
@@ -196,10 +201,10 @@ class Drivers:
                     yield str(entry), found.st_ino, found.st_mtime_ns
 
     async def _meet(self, socket: Socket) -> None:
-        delay, told = RETRY, ""
+        delay, logged = RETRY, ""
         while failure := await self._register(socket):
-            if failure != told:
-                log.warning("cannot register the plugin at %s, trying again: %s", socket[0], told := failure)
+            if failure != logged:
+                log.warning("cannot register the plugin at %s, trying again: %s", socket[0], logged := failure)
             await self._clock.sleep(delay)
             delay = min(delay * 2, MAX_RETRY)
 
@@ -210,17 +215,18 @@ class Drivers:
         try:
             info = await channel.unary(_REGISTRATION, "GetInfo", registration.Empty(), timeout=TIMEOUT)
             if info.type == "DRAPlugin" and self._devices is not None:
-                complaint = self._devices.arrived(path, info)
+                rejection = self._devices.arrived(path, info)
             elif info.type == "DevicePlugin" and self._plugins is not None:
-                told = Path(info.endpoint or path)
-                if told.parent.name == self.folder.name:  # in the plugin's pod, the folder may have another path
-                    told = self.folder / told.name
-                complaint = await self._plugins.arrived(info.name, info.supported_versions, str(told))
-            elif not (complaint := _complaint(info)):
+                endpoint = Path(info.endpoint or path)
+                # in the plugin's pod, the directory may have another path
+                if endpoint.parent.name == self.folder.name:
+                    endpoint = self.folder / endpoint.name
+                rejection = await self._plugins.arrived(info.name, info.supported_versions, str(endpoint))
+            elif not (rejection := _complaint(info)):
                 driver, self._published[socket] = Driver(info.name, info.endpoint or path), info.name
                 await self._info.install(driver.name, await driver.node())
-            answer = registration.RegistrationStatus(plugin_registered=not complaint, error=complaint)
-            await channel.unary(_REGISTRATION, "NotifyRegistrationStatus", answer, timeout=TIMEOUT)
+            response = registration.RegistrationStatus(plugin_registered=not rejection, error=rejection)
+            await channel.unary(_REGISTRATION, "NotifyRegistrationStatus", response, timeout=TIMEOUT)
             if driver is not None:
                 log.info("CSI driver %s is registered", driver.name)
                 self._by_socket[socket], driver = driver, None
@@ -230,8 +236,8 @@ class Drivers:
             await channel.close()
             if driver is not None:
                 await driver.close()
-        if complaint:
-            log.warning("the plugin at %s is not used: %s", path, complaint)
+        if rejection:
+            log.warning("the plugin at %s is not used: %s", path, rejection)
         self._notify()
         return ""
 
@@ -264,8 +270,9 @@ def _complaint(info: registration.PluginInfo) -> str:
 
 
 class VolumeLimits:
-    """How many volumes of a driver this node can have may change, for example when somebody attaches a network card. So
-    drivers are asked again, as often as their CSIDriver says (`nodeAllocatableUpdatePeriodSeconds`).
+    """Refreshes CSI attach limits as often as each CSIDriver's `nodeAllocatableUpdatePeriodSeconds` specifies.
+
+    A limit can change, for example when a network card is attached.
     """
 
     def __init__(self, drivers: Drivers, api: Source, clock: Clock) -> None:
@@ -279,7 +286,7 @@ class VolumeLimits:
         self._news.set()
 
     async def run(self) -> None:
-        """For ever. Sleeps while no driver wants to be asked, and watches no CSIDriver before the node has a driver."""
+        """Refreshes attach limits until cancelled. CSIDrivers are only watched once a driver has registered."""
         while not self._drivers.names():
             await self._news.wait()
             self._news.clear()

@@ -71,12 +71,12 @@ async def apply_command(session: Session, **given: Any) -> None:
     for place, obj in objects:
         with session.failures.at(place):
             target = await _found(session, obj)
-            answer, what = await applied(session, target, obj, given)
-            if answer["metadata"].get("deletionTimestamp"):
+            response, what = await applied(session, target, obj, given)
+            if response["metadata"].get("deletionTimestamp"):
                 session.warn(f"{target} is being deleted, and what was applied goes with it")
             if shape is None:
-                report(answer, what, given["output"], given["dry_run"])
-            done.append(answer)
+                report(response, what, given["output"], given["dry_run"])
+            done.append(response)
     if shape is not None and done:
         click.echo(shape(done[0] if len(done) == 1 else list_of(done)), nl=False)
     if not session.failures.met:
@@ -138,7 +138,7 @@ async def _found(session: Session, obj: dict[str, Any]) -> ObjectTarget:
 
 
 async def applied(session: Session, target: ObjectTarget, obj: Obj, given: Obj) -> tuple[Obj, str]:
-    """The object after the change, and a word for what was done."""
+    """Applies a manifest. Returns the resulting object and the outcome, such as "created" or "unchanged"."""
     if target.namespace:
         # Added like kubectl does; otherwise a file applied by kubectl would seem to have lost its namespace.
         obj = {**obj, "metadata": {**obj["metadata"], "namespace": target.namespace}}
@@ -210,7 +210,7 @@ def _one_manager(obj: Obj, name: str) -> list[Obj]:
 
 
 def difference(original: Obj, modified: Obj, current: Obj, target: ObjectTarget) -> tuple[Obj, str]:
-    """The patch and its type."""
+    """Returns the three-way merge patch for client-side apply, and its content type."""
     from apimachinery.schema import type_of
     from apimachinery.schema.nodes import SchemaNode
 

@@ -1,4 +1,4 @@
-"""`auth`: who am I, and what may I do. `certificate`: who may have one."""
+"""The `auth` commands (can-i, whoami, reconcile) and `certificate approve` and `deny`."""
 
 from itertools import product
 from typing import Any

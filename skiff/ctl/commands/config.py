@@ -37,7 +37,9 @@ _ONE_OF = (
 
 @contextlib.contextmanager
 def changed(flags: Flags, key: str, name: str = "") -> Iterator[dict[str, Any]]:
-    """The content of the file that has `key` (with an entry `name`), or of the first file; written back at the end."""
+    """Yields a kubeconfig for editing and saves it afterwards: the file that has `key` (with an entry `name`), or else
+    the first file.
+    """
     paths = kubeconfig_paths(flags)
     documents = {path: user_kubeconfig.read(path) or {} for path in paths if path.exists()}
 

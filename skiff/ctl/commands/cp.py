@@ -41,8 +41,10 @@ async def cp_command(session: Session, source: str, destination: str, container:
         if here is None:
             words = ["tar", "cf", "-", "-C", str(there.parent), there.name or "."]
         else:
-            wish = StreamOptions()
-            is_folder, _ = await talk(session, f"{place}/exec?{wish.query(chosen, ['test', '-d', path])}", wish)
+            stream_options = StreamOptions()
+            is_folder, _ = await talk(
+                session, f"{place}/exec?{stream_options.query(chosen, ['test', '-d', path])}", stream_options
+            )
             if is_folder == 0:
                 there /= os.path.basename(source.rstrip("/"))  # of `folder/.`, a dot: what is in it
             with tarfile.open(fileobj=packed, mode="w|") as archive:
@@ -50,10 +52,12 @@ async def cp_command(session: Session, source: str, destination: str, container:
             packed.seek(0)
             words = ["tar", *(["--no-same-owner"] if no_preserve else []), "-xmf", "-", "-C", str(there.parent)]
         output, data = (packed, None) if here is None else (sys.stdout.buffer, packed)
-        wish = StreamOptions(stdin=data is not None)
-        code, sentence = await talk(session, f"{place}/exec?{wish.query(chosen, words)}", wish, output, data)
+        stream_options = StreamOptions(stdin=data is not None)
+        code, message = await talk(
+            session, f"{place}/exec?{stream_options.query(chosen, words)}", stream_options, output, data
+        )
         if code:
-            raise Failure(sentence)
+            raise Failure(message)
         if here is None:
             packed.seek(0)
             unpack(packed, there.name or ".", Path(destination))

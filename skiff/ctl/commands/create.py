@@ -58,8 +58,8 @@ async def send_raw(session: Session, method: str, given: dict[str, Any]) -> None
         raise Failure("--raw can only use a single local file or stdin")
     with click.open_file(given["filename"][0], "rb") as file:
         headers = {"Content-Type": "application/json"}
-        answer = await session.client.request(method, given["raw"], content=file.read(), headers=headers)
-    click.echo(answer.text)
+        response = await session.client.request(method, given["raw"], content=file.read(), headers=headers)
+    click.echo(response.text)
 
 
 async def made(session: Session, obj: dict[str, Any], given: dict[str, Any], what: str = "created") -> dict[str, Any]:
@@ -80,8 +80,8 @@ async def made(session: Session, obj: dict[str, Any], given: dict[str, Any], wha
 def creates(
     names: str, what: str, more: str = "", above: CommandGroup = create_command, summary: str = ""
 ) -> Callable[[Body], Body]:
-    """Declares a command that creates an object of the kind `what`, such as `apps/v1 Deployment`. The function gets the
-    object's name and the flags, and returns all but the head of the object.
+    """Declares a `create` subcommand for a kind such as `apps/v1 Deployment`. The decorated function gets the name and
+    flags, and returns the object without apiVersion, kind and name.
     """
     api_version, kind = what.split()
 
@@ -131,7 +131,7 @@ async def _deployment(session: Session, name: str, given: Obj) -> Obj:
 
 
 def job_spec(name: str, given: Obj, restart: str) -> Obj:
-    """One container with the --image, and the words as its command."""
+    """Returns a Job spec with one container that runs --image with the given command."""
     container = {"name": name, "image": given["image"]} | ({"command": list(given["words"])} if given["words"] else {})
     return {"template": {"spec": {"containers": [container], "restartPolicy": restart}}}
 
@@ -159,7 +159,9 @@ async def _job(session: Session, name: str, given: Obj) -> Obj:
 
 
 def collected(literals: Sequence[str], files: Sequence[str], environments: Sequence[str]) -> dict[str, bytes]:
-    """Raises Failure for a repeated key, a missing file, or a word without `=`."""
+    """Reads --from-literal, --from-file and --from-env-file into a dict. Raises `Failure` for a duplicate key, a
+    missing file or a literal without `=`.
+    """
     pairs: list[tuple[str, bytes]] = []
     for word in literals:
         key, equals, value = word.partition("=")
@@ -258,9 +260,9 @@ async def token(session: Session, name: str, audience: tuple[str, ...], duration
         spec["expirationSeconds"] = int(seconds(duration))
     request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
     path = f"/api/v1/namespaces/{session.namespace}/serviceaccounts/{name}/token"
-    answer = await session.client.create(path, request)
+    response = await session.client.create(path, request)
     shape = printer(output)
-    click.echo(shape(answer) if shape else answer["status"]["token"], nl=shape is None)
+    click.echo(shape(response) if shape else response["status"]["token"], nl=shape is None)
 
 
 def _role(kind: str, *more: Callable[[Body], Body]) -> None:

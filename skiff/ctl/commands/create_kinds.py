@@ -1,4 +1,6 @@
-"""`create` of further kinds, most of them in the API's other groups."""
+"""The `create` subcommands for CronJobs, Services, Ingresses, ResourceQuotas, PriorityClasses and
+PodDisruptionBudgets.
+"""
 
 import re
 

@@ -68,16 +68,16 @@ async def delete_command(session: Session, **given: Any) -> None:
     for target in targets:
         try:
             if dry_run == "client":
-                answer = target.seen or await session.client.get(target.path)
+                response = target.seen or await session.client.get(target.path)
             else:
-                answer = await session.client.delete(target.path, body, lasting(dry_run))
+                response = await session.client.delete(target.path, body, lasting(dry_run))
         except StatusError as error:
             # What is found by a list may go with what was deleted before it.
             if not (error.code == 404 and (ignores_missing or are_listed)):
                 session.failures.tell(error)
             continue
         # By its uid, a new object of the same name is told from this one.
-        deleted.append((target, (answer.get("details") or answer.get("metadata") or {}).get("uid") or ""))
+        deleted.append((target, (response.get("details") or response.get("metadata") or {}).get("uid") or ""))
         tell(target, given["output"], "force deleted" if given["force"] else "deleted", RAN[dry_run])
     if given["wait"] and dry_run == "none":
         async with asyncio.timeout(seconds(given["timeout"]) or None):

@@ -1,4 +1,6 @@
-"""`learn exam`: tasks with a clock. A process of its own keeps the log, and ends the exam if nobody else does."""
+"""`learn exam`: a timed practice exam. A background process logs the learner's activity and ends the exam when time is
+up.
+"""
 
 import asyncio
 import contextlib
@@ -119,8 +121,8 @@ def _start_log(session: Session) -> None:
         program, pipe = again(session, "exam", "keep-log"), subprocess.PIPE
         # With the file, the process has the lock until it ends.
         process = subprocess.Popen(program, stdin=log, stdout=pipe, stderr=subprocess.STDOUT, start_new_session=True)
-    if process.stdout and (said := process.stdout.readline().decode().strip()) != READY:
-        raise Failure(f"the exam has no log: {said}")
+    if process.stdout and (message := process.stdout.readline().decode().strip()) != READY:
+        raise Failure(f"the exam has no log: {message}")
 
 
 def _each(session: Session, found: dict[str, Any], work: Callable[[Stage], None]) -> None:
@@ -195,14 +197,14 @@ async def keep_log(session: Session) -> None:
             await informers.synced()
     click.echo(READY)
     review = {"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}
-    answer = await client.create("/apis/authentication.k8s.io/v1/selfsubjectreviews", review)
-    own, last = answer["status"]["userInfo"]["username"], 0
+    response = await client.create("/apis/authentication.k8s.io/v1/selfsubjectreviews", review)
+    own, last = response["status"]["userInfo"]["username"], 0
     # The standard input is the log, which is removed with its exam. The next exam may have begun since.
     while os.fstat(0).st_nlink and (left := _present(session)["end"] - session.now()) > 0:
         with contextlib.suppress(StatusError, httpx.TransportError):  # not every cluster tells them, nor to everybody
-            answer = await client.get("/debug/traffic", {"after": str(last)})
-            last, late = answer["number"], session.now() - answer["time"]
-            for _, at, user, program, verb, about, status, _ in answer["notes"]:
+            response = await client.get("/debug/traffic", {"after": str(last)})
+            last, late = response["number"], session.now() - response["time"]
+            for _, at, user, program, verb, about, status, _ in response["notes"]:
                 if user == own and program != "skiffctl-learn" and verb != "event" and about[0] != "/":
                     _note(at=at + late, verb=verb, about=about.partition(".")[0], status=status)
         await session.clock.sleep(min(LOOK_SECONDS, left))

@@ -98,10 +98,10 @@ async def _connected(
             click.echo("Unable to use a TTY - input is not a terminal or the right kind of file", err=True)
     if kind == "attach" and not quiet:
         click.echo("If you don't see a command prompt, try pressing enter.", err=True)
-    wish = StreamOptions(stdin=stdin, stderr=stderr and not tty, tty=tty)
+    stream_options = StreamOptions(stdin=stdin, stderr=stderr and not tty, tty=tty)
     metadata = pod["metadata"]
-    path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/{kind}?{wish.query(container, words)}"
-    code, sentence = await talk(session, path, wish)
-    if sentence and not quiet:
-        click.echo(sentence if sentence.startswith("command ") else f"error: {sentence}", err=True)
+    path = f"/api/v1/namespaces/{metadata['namespace']}/pods/{metadata['name']}/{kind}?{stream_options.query(container, words)}"
+    code, message = await talk(session, path, stream_options)
+    if message and not quiet:
+        click.echo(message if message.startswith("command ") else f"error: {message}", err=True)
     return code

@@ -42,7 +42,7 @@ async def explain_command(session: Session, what: str, recursive: bool, api_vers
 
 
 def explained(schemas: dict[str, Obj], found: Resource, fields: list[str], recursive: bool) -> list[str]:
-    """Raises Failure for an unknown field."""
+    """Returns the lines that `explain` prints for a resource or field. Raises `Failure` for an unknown field."""
     schema, required = _root(schemas, found), False
     for field in fields:
         inner = _inside(schemas, schema)

@@ -34,7 +34,7 @@ async def expose_command(session: Session, **given: Any) -> None:
 
 
 def service_of(obj: dict[str, Any], given: dict[str, Any]) -> dict[str, Any]:
-    """Raises Failure if object and flags do not give enough information."""
+    """Builds the Service that exposes an object. Raises `Failure` if selector or ports cannot be determined."""
     selector = parse_mapping(given["labels"]) if given["labels"] else _selector(obj)
     ports = _ports(obj, given)
     metadata: dict[str, Any] = {"name": given["name"] or obj["metadata"]["name"]}

@@ -88,8 +88,8 @@ class _Get:
     async def _objects(self, targets: list[ObjectTarget]) -> None:
         objects: list[dict[str, Any]] = []
         for target in targets:
-            for answer in await self._fetch(target):
-                objects += [answer] if target.name and not self.revision else items_of(answer, target.type)
+            for response in await self._fetch(target):
+                objects += [response] if target.name and not self.revision else items_of(response, target.type)
         if self.given["sort_by"]:
             objects.sort(key=sorter(self.given["sort_by"]))
         if self.printer is None:

@@ -95,7 +95,9 @@ def _owns(fields: dict[str, Any], path: str) -> bool:
 
 
 def changes(old: Any, new: Any, path: str = "") -> Iterator[str]:
-    """`spec.replicas: 2 → 3`; lists whose items have a name or a type are compared item by item."""
+    """Yields field differences such as `spec.replicas: 2 → 3`. List items with a name or type are compared
+    by that key.
+    """
     if old == new or path in _ALWAYS or path.endswith(_TIMES):
         return
     if old is None and isinstance(new, dict | list) and new:

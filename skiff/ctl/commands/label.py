@@ -18,7 +18,9 @@ _FIELDS = {"label": "labels", "annotate": "annotations"}
 
 
 def split(words: tuple[str, ...]) -> tuple[list[str], dict[str, str | None]]:
-    """The targets and the changes; None removes a key. Raises Failure for a key that is both set and removed."""
+    """Splits arguments into object names and key changes; None removes a key. Raises `Failure` if a key is both set and
+    removed.
+    """
     objects: list[str] = []
     changes: dict[str, str | None] = {}
     for word in words:

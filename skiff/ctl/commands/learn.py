@@ -46,7 +46,9 @@ def names() -> list[str]:
 
 
 def exam_folder() -> Path:
-    """Has `exam.json`, the log, and at last the report; it is gone when the report was read."""
+    """Returns the directory with the exam's `exam.json`, log and final report. It is deleted once the report has been
+    shown.
+    """
     return PROGRESS.with_name("exam")
 
 
@@ -88,7 +90,7 @@ class Learner:
 
     @property
     def entry(self) -> dict[str, Any] | None:
-        """The present lesson's `folder`, `hints`, and what else `begin` notes."""
+        """The saved state of the active lesson, as written by `begin`, or None."""
         return self.notes["open"].get(self._session.config.server)
 
     def lesson(self) -> Lesson:
@@ -101,7 +103,9 @@ class Learner:
         return Stage(lesson, self.kubeconfig, lesson.is_ours or bool(self.entry and self.entry["whole"]))
 
     def begin(self, lesson: Lesson, is_whole: bool) -> Stage:
-        """Ends the present lesson. The scene is set by `Stage.open`, which may fail: the lesson can then be ended."""
+        """Ends the active lesson and records a new one. Setup follows in `Stage.open`; if that fails, the lesson can
+        still be quit.
+        """
         if exam_folder().exists():
             raise Failure(f"an exam is running, without lessons and hints: `{SELF} exam`")
         stage = Stage(lesson, self.kubeconfig, lesson.is_ours or is_whole)
@@ -121,15 +125,15 @@ class Learner:
         try:
             stage = self.present()
         except Flaw:  # somebody has removed its folder: the namespace has to go all the same
-            folder = Path(self.notes["open"][self._session.config.server]["folder"])
-            stage = Stage(Lesson(folder, "", "", {}), self.kubeconfig, True)
+            directory = Path(self.notes["open"][self._session.config.server]["folder"])
+            stage = Stage(Lesson(directory, "", "", {}), self.kubeconfig, True)
         click.echo(f"Removing the namespace {stage.namespace} …", err=True)
         stage.close()
         self.work_in(self.notes["open"].pop(self._session.config.server)["before"])
         self.keep()
 
     def check(self) -> tuple[list[str], list[str]]:
-        """The goals that are reached, and those that are not."""
+        """Checks the active lesson and returns its met and unmet goals."""
         stage = self.present()
         for _ in range(LOOKS):
             reached, missing = stage.lesson.judge(stage.cluster)
@@ -141,7 +145,7 @@ class Learner:
         return reached, missing
 
     def hints(self) -> tuple[list[str], list[str]]:
-        """Those that were given, and the others."""
+        """Returns the hints already shown and the remaining hints."""
         hints = re.split(r"^- ", self.lesson().parts["Hints"], flags=re.MULTILINE)[1:]
         given = self.entry["hints"] if self.entry else 0
         return hints[:given], hints[given:]
@@ -177,7 +181,7 @@ def start(session: Session, name: str, whole_cluster: bool, yes: bool) -> None:
 
 
 def agree_to_cluster(session: Session, learner: Learner, yes: bool) -> None:
-    """Asks before lessons work in a cluster that may be somebody's."""
+    """Asks for confirmation before running lessons in a cluster that may not be the user's own."""
     server = session.config.server
     is_own = urlsplit(server).hostname in ("127.0.0.1", "localhost") or learner.kubeconfig["current-context"] == CONTEXT
     if not is_own:
@@ -287,9 +291,9 @@ def test(session: Session, name: str, here: bool, whole_cluster: bool, yes: bool
             agree_to_cluster(session, learner, yes)
             cluster, kubeconfig = None, learner.kubeconfig
         else:
-            folder = ends.enter_context(tempfile.TemporaryDirectory())
+            directory = ends.enter_context(tempfile.TemporaryDirectory())
             host = ends.enter_context(contextlib.closing(Host()))
-            cluster = ends.enter_context(contextlib.closing(Cluster(host.connect(), Path(folder))))
+            cluster = ends.enter_context(contextlib.closing(Cluster(host.connect(), Path(directory))))
             cluster.play(cpu="1m", memory="1Mi")  # without it, there would be no metrics
             kubeconfig = json.loads(cluster.kubeconfig.read_text())
         stage = Stage(lesson, kubeconfig, lesson.is_ours or whole_cluster)

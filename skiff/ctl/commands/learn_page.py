@@ -50,8 +50,8 @@ async def page_command(session: Session, yes: bool) -> None:
     """Do the lessons in your browser, beside a terminal, until Ctrl-C."""
     agree_to_cluster(session, Learner(session), yes)
     secret = f"/{secrets.token_urlsafe(16)}"
-    with tempfile.TemporaryDirectory() as folder:
-        inner = f"{folder}/learn"
+    with tempfile.TemporaryDirectory() as directory:
+        inner = f"{directory}/learn"
         async with unix_serve(
             partial(_talk, session), inner, select_subprotocol=lambda _, offered: next(iter(offered), None)
         ):

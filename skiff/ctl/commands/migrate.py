@@ -1,4 +1,4 @@
-"""`migrate`: prints the Gateway and routes that answer as Ingresses do, and compares the answers of both."""
+"""`migrate`: prints the Gateway and HTTPRoutes equivalent to Ingresses, and compares the responses of both."""
 
 import asyncio
 import re
@@ -70,7 +70,7 @@ def _valid(source: str, obj: Obj, namespace: str) -> Obj:
 
 
 async def compare(ingresses: list[Obj], gateway: Obj) -> int:
-    """Prints where the answers of the Gateway differ from those of the Ingresses; 1 if any does."""
+    """Prints where the Gateway's responses differ from the Ingresses'. Returns 1 if any differ, otherwise 0."""
     new, different = ((gateway.get("status") or {}).get("addresses") or [{}])[0].get("value"), 0
     # Only answers count. Each host needs a connection of its own, or else a Gateway answers that it is misdirected.
     limits = httpx.Limits(max_keepalive_connections=0)
@@ -91,9 +91,11 @@ async def compare(ingresses: list[Obj], gateway: Obj) -> int:
 
 
 def requests(ingress: Obj) -> Iterator[tuple[str, str, str]]:
-    """Scheme, host and path: each path, and what is below and beside it; each host, and one that has no rules.
+    """Yields test requests (scheme, host, path) for an Ingress: each path, a child and a sibling of it, each host, and
+    an unknown host.
 
-    Without a certificate, an Ingress answers https with one that no browser trusts, and a Gateway gives no answer.
+    HTTPS is skipped for hosts without a certificate: an Ingress serves an untrusted default, and a Gateway does not
+    respond.
     """
     source = Source(ingress)
     secure = {host for one in source.spec.get("tls") or () for host in one.get("hosts") or source.hosts}
@@ -105,7 +107,7 @@ def requests(ingress: Obj) -> Iterator[tuple[str, str, str]]:
 
 
 async def answer(client: httpx.AsyncClient, address: str, scheme: str, host: str, path: str) -> dict[str, str]:
-    """What is compared."""
+    """Sends a GET and returns the status, body hash and headers to compare."""
     url = f"{scheme}://{f'[{address}]' if address.count(':') > 1 else address}{path}"
     more: Any = {"headers": {"Host": host, "Origin": "https://any.invalid"}, "extensions": {"sni_hostname": host}}
     try:

@@ -19,8 +19,12 @@ def list_command(session: Session, name_only: bool) -> None:
     """List the plugins in $PATH, and say which of them cannot run."""
     from skiff.ctl.__main__ import COMMANDS, PLUGINS
 
-    folders = [Path(one) for one in dict.fromkeys(os.environ.get("PATH", "").split(os.pathsep)) if Path(one).is_dir()]
-    plugins = [file for folder in folders for file in sorted(folder.iterdir()) if file.name.startswith(PLUGINS)]
+    directories = [
+        Path(one) for one in dict.fromkeys(os.environ.get("PATH", "").split(os.pathsep)) if Path(one).is_dir()
+    ]
+    plugins = [
+        file for directory in directories for file in sorted(directory.iterdir()) if file.name.startswith(PLUGINS)
+    ]
     if not plugins:
         raise Failure("unable to find any kubectl plugins in your PATH")
     click.echo("The following compatible plugins are available:\n")

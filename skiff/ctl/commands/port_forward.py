@@ -1,5 +1,5 @@
-"""`port-forward`: each connection to a local port gets a WebSocket of its own, on which the pod's port answers.
-`proxy`: leads a local port to the API server, with the user's credentials.
+"""`port-forward` tunnels each local connection to a pod's port over its own WebSocket. `proxy` forwards a local port to
+the apiserver with the user's credentials.
 """
 
 import asyncio
@@ -62,7 +62,7 @@ async def port_forward_command(session: Session, word: str, ports: tuple[str, ..
 
 
 def numbers(wanted: str, pod: Obj, service: Obj | None) -> tuple[int, int]:
-    """The port that clients expect, and the pod's, for a name or number. Raises Failure."""
+    """Resolves a port name or number to (default local port, container port). Raises `Failure`."""
     usual = ""
     for one in service["spec"]["ports"] if service is not None else ():
         if wanted in (str(one["port"]), one.get("name")):
@@ -134,8 +134,8 @@ def reject(writer: asyncio.StreamWriter, status: int, text: str) -> None:
 
 
 async def asked(reader: asyncio.StreamReader) -> tuple[str, str, dict[bytes, bytes]]:
-    """The method, path and headers of a connection's only request: so answers of any length, and WebSockets, need no
-    further care.
+    """Reads an HTTP request's method, path and headers. Allows one request per connection, so that responses of any
+    length and WebSockets need no special handling.
     """
     method, path, fields, _ = await read_head(reader)
     headers = {name.encode("latin-1"): value.encode("latin-1") for name, value in fields.items()}

@@ -55,10 +55,12 @@ async def status(session: Session, **given: Any) -> None:
 
 
 def progress(obj: dict[str, Any], revision: int = 0) -> tuple[str, bool]:
-    """The message, and whether the rollout is done. Raises Failure if it has failed."""
+    """Returns a workload's rollout status message and whether the rollout is complete. Raises `Failure`
+    if it failed.
+    """
     kind = obj["kind"]
-    judges = {"Deployment": _deployment, "DaemonSet": _daemon_set, "StatefulSet": _stateful_set}
-    if kind not in judges:
+    status_viewers = {"Deployment": _deployment, "DaemonSet": _daemon_set, "StatefulSet": _stateful_set}
+    if kind not in status_viewers:
         raise Failure(f"no status viewer has been implemented for {kind}")
     status = obj.get("status") or {}
     if kind == "Deployment" and revision and _annotation(obj, _REVISION) != str(revision):
@@ -68,7 +70,7 @@ def progress(obj: dict[str, Any], revision: int = 0) -> tuple[str, bool]:
         return f"Waiting for {waiting} spec update to be observed...", False
     if kind != "Deployment" and (obj["spec"].get("updateStrategy") or {}).get("type") != "RollingUpdate":
         raise Failure("rollout status is only available for RollingUpdate strategy type")
-    return judges[kind](obj["metadata"]["name"], obj["spec"], status)
+    return status_viewers[kind](obj["metadata"]["name"], obj["spec"], status)
 
 
 def _deployment(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tuple[str, bool]:
@@ -113,7 +115,7 @@ def _stateful_set(name: str, spec: dict[str, Any], status: dict[str, Any]) -> tu
 
 @dataclass(frozen=True, slots=True)
 class Revision:
-    """`patch` restores this revision."""
+    """An entry of a workload's rollout history. `patch` rolls back to it."""
 
     number: int
     cause: str
@@ -123,7 +125,7 @@ class Revision:
 
 
 async def revisions(session: Session, target: ObjectTarget, obj: dict[str, Any]) -> list[Revision]:
-    """Oldest first. Raises Failure for types without revisions."""
+    """Returns a workload's rollout history, oldest first. Raises `Failure` for kinds without revisions."""
     if obj["kind"] == "Deployment":
         sets = await listed(session, await of_type(session, "replicasets.apps", target.namespace), selector_of(obj))
         found = [_of_replica_set(one, obj) for one in owned(sets, obj) if _annotation(one, _REVISION)]

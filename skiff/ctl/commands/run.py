@@ -62,13 +62,13 @@ async def run_command(session: Session, **given: Any) -> int:
             await made(session, service_of(pod, defaultdict(str, port=given["port"])), given)
         return 0
     target = await of_type(session, "pods", session.namespace, given["name"])
-    answer = await session.client.create(target.type.path(target.namespace), pod, {"fieldManager": "skiffctl-run"})
+    response = await session.client.create(target.type.path(target.namespace), pod, {"fieldManager": "skiffctl-run"})
     try:
         return await _attend(session, target, given)
     finally:
         if given["rm"]:
             await session.client.delete(target.path)
-            await gone(session, target, answer["metadata"]["uid"])
+            await gone(session, target, response["metadata"]["uid"])
             if not given["quiet"]:
                 click.echo(f'pod "{given["name"]}" deleted from {target.namespace} namespace')
 

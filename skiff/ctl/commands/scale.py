@@ -79,8 +79,8 @@ def autoscaler_for(workload: dict[str, Any], given: dict[str, Any]) -> dict[str,
     }
     if given["fewest"] >= 0:
         spec["minReplicas"] = given["fewest"]
-    wishes = (("cpu", given["cpu"], "m"), ("memory", given["memory"], "Mi"))
-    if metrics := [_metric(resource, wish, unit) for resource, wish, unit in wishes if wish]:
+    amounts = (("cpu", given["cpu"], "m"), ("memory", given["memory"], "Mi"))
+    if metrics := [_metric(resource, amount, unit) for resource, amount, unit in amounts if amount]:
         spec["metrics"] = metrics
     metadata = {"name": given["name"] or name}
     return {"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": metadata, "spec": spec}

@@ -20,12 +20,12 @@ _BASE = "/apis/metrics.k8s.io/v1beta1"
 
 async def _measured(session: Session, path: str, selector: str, order: str) -> list[dict[str, Any]]:
     try:
-        answer = await session.client.get(path, {"labelSelector": selector} if selector else None)
+        response = await session.client.get(path, {"labelSelector": selector} if selector else None)
     except StatusError as error:
         if error.code == 503 or (error.code == 404 and not (error.details or {}).get("name")):
             raise Failure("Metrics API not available") from None
         raise
-    found: list[dict[str, Any]] = answer.get("items", [answer])
+    found: list[dict[str, Any]] = response.get("items", [response])
     if order:
         place = ("cpu", "memory").index(order)
         found.sort(key=lambda one: -sum(_usage(part["usage"])[place] for part in one.get("containers", [one])))

@@ -61,7 +61,9 @@ async def wait_command(session: Session, wishes: tuple[str, ...], timeout: str, 
 
 
 async def _until(session: Session, target: ObjectTarget, judge: Judge | None, is_patient: bool) -> Obj | None:
-    """Raises TimeoutError at once if it is not patient, and the condition is not met."""
+    """Waits for a condition, or for deletion if it is None. If waiting is not allowed and the condition is unmet,
+    raises TimeoutError at once.
+    """
     if judge is None:
         if (obj := await session.client.find(target.path)) is not None:
             if not is_patient:
@@ -77,7 +79,9 @@ async def _until(session: Session, target: ObjectTarget, judge: Judge | None, is
 
 
 def judge_of(wish: str) -> Judge:
-    """Raises Failure for an invalid condition, ValueError for an invalid path."""
+    """Parses a --for value into a predicate on objects. Raises `Failure` for an invalid condition, ValueError for an
+    invalid JSONPath.
+    """
     kind, _, rest = wish.partition("=")
     if wish.lower() == "create":
         return bool

@@ -1,4 +1,4 @@
-"""`why`: goes from an object to what it waits for, and says in one sentence what is wrong there and what mends it."""
+"""`why`: follows an object's dependencies and reports the root cause and its fix in one sentence."""
 
 import asyncio
 import contextlib
@@ -52,11 +52,11 @@ async def why_command(session: Session, words: tuple[str, ...]) -> None:
 
 
 class Trouble(Exception):
-    """What is wrong, in a sentence, and the words of a service on which it rests."""
+    """A diagnosed problem. Its arguments are the explanation and the component's original message."""
 
 
 class Search:
-    """Asks for no more than the answers need, nothing twice, and does without what the user may not read."""
+    """Finds why an object is unhealthy. Reads lazily, caches responses, and skips what the user may not read."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
@@ -66,7 +66,7 @@ class Search:
         self._taken: causes.Amounts | None = None
 
     async def look(self, obj: Obj) -> None:
-        """Returns if nothing is wrong with an object, nor with others that it needs. Raises Trouble."""
+        """Checks an object and its dependencies. Raises `Trouble` at the first problem."""
         kind, metadata, spec, status = obj["kind"], obj["metadata"], obj.get("spec") or {}, obj.get("status") or {}
         place, name = metadata.get("namespace", ""), f"{kind.lower()}/{metadata['name']}"
         about = {"it": name, "owner": name, "node": spec.get("nodeName", "") if kind == "Pod" else ""}

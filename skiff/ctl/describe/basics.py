@@ -71,7 +71,7 @@ def namespace(obj: Obj, around: Around) -> list[str]:
 
 
 def secret(obj: Obj, around: Around) -> list[str]:
-    """Shows only sizes, except for ServiceAccount tokens, which kubectl shows, too."""
+    """Describes a Secret by the sizes of its values. Like kubectl, it prints ServiceAccount tokens in full."""
     lines = [*head(obj), "", f"Type:\t{obj.get('type', 'Opaque')}", "", "Data", "===="]
     data = obj.get("data") or {}
     for key in sorted(data):

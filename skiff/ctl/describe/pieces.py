@@ -50,13 +50,13 @@ def pairs(title: str, found: Mapping[str, Any] | None, between: str = "=", inden
 
 
 def column(title: str, texts: Sequence[str], indent: str = "") -> list[str]:
-    """The first text on the line of the title, the others below it."""
+    """Formats a titled list: the first value on the title's line, the rest below it."""
     first, *others = texts or (NONE,)
     return [f"{indent}{title}\t{first}", *(f"{indent}\t{text}" for text in others)]
 
 
 def time(text: Any) -> str:
-    """`Mon, 02 Jan 2006 15:04:05 +0000`."""
+    """Formats an API timestamp like `Mon, 02 Jan 2006 15:04:05 +0000`."""
     if not text:
         return "<unset>"
     moment = datetime.fromtimestamp(timestamps.parse(str(text)), UTC)

@@ -11,7 +11,7 @@ import click
 
 
 def aligned(lines: Sequence[str]) -> list[str]:
-    """The lines with spaces instead of tabs."""
+    """Replaces tabs with spaces so that columns line up."""
     rows = [line.split("\t") for line in lines]
     for column in range(max(map(len, rows), default=1) - 1):
         for has_cell, group in groupby(rows, key=lambda row: len(row) - 1 > column):

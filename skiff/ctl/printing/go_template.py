@@ -40,7 +40,7 @@ class GoTemplate:
             raise ValueError("blocks and {{end}} do not match")
 
     def render(self, obj: Any) -> str:
-        """Raises Failure if the template does not fit the object."""
+        """Executes the template on an object. Raises `Failure` if execution fails."""
         try:
             return "".join(_written(self._nodes, obj, ChainMap({"$": obj, "is strict": self._is_strict})))
         except (TypeError, LookupError, ValueError) as error:

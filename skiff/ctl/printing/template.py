@@ -16,7 +16,9 @@ _PIECE = re.compile(r"""\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'|(?:\[(?:[^\]'"]|
 
 
 class Template:
-    """Raises ValueError for an invalid template; with `is_strict`, rendering it does for what an object lacks."""
+    """A parsed `-o jsonpath` template. Raises ValueError if it is invalid; with `is_strict`, also when rendering a
+    missing field.
+    """
 
     def __init__(self, text: str, is_strict: bool = False) -> None:
         self._is_strict = is_strict
@@ -84,7 +86,7 @@ def _pieces(action: str) -> list[tuple[str, str]]:
 
 
 def path_of(text: str) -> str:
-    """Raises ValueError if it is no JSONPath; the dot at its beginning may be missing."""
+    """Validates a JSONPath and returns it, adding a missing leading dot. Raises ValueError."""
     path = text if text.startswith(("@", ".", "$", "[")) else f".{text}"
     compiled(path)
     return path
@@ -98,7 +100,9 @@ def shown(value: Any) -> str:
 
 
 class CustomColumns:
-    """`NAME:.metadata.name,NODE:.spec.nodeName`. Raises ValueError for other texts."""
+    """A parsed `-o custom-columns` spec such as `NAME:.metadata.name,NODE:.spec.nodeName`. Raises ValueError if
+    malformed.
+    """
 
     def __init__(self, text: str) -> None:
         pairs = [part.partition(":") for part in text.split(",")]
@@ -112,7 +116,7 @@ class CustomColumns:
 
 
 def go_text(value: Any, none: str = "<none>") -> str:
-    """As Go's `%v`."""
+    """Formats a value like Go's `%v`."""
     if isinstance(value, dict):
         return "map[" + " ".join(f"{key}:{go_text(value[key], none)}" for key in sorted(value)) + "]"
     if isinstance(value, list):
